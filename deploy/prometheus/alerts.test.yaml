@@ -233,6 +233,25 @@ tests:
         exp_samples:
           - {labels: '{alertname="OttlaUploadsStalled", instance="a"}', value: 1}
 
+  - name: a standby is reported if its mirror lags or stops, or if its group offsets are old
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mirror", instance="stopped"}', values: '1 1 0x8'}
+      - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="stopped"}', values: '0 0 stale'}
+      - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="slow"}', values: '90x10'}
+      - {series: 'ottla_mirror_group_offsets_age_seconds{job="mirror", instance="slow"}', values: '90x10'}
+      - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="blocked"}', values: '0x10'}
+      - {series: 'ottla_mirror_group_offsets_age_seconds{job="mirror", instance="blocked"}', values: '90x10'}
+      - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="healthy"}', values: '0x10'}
+      - {series: 'ottla_mirror_group_offsets_age_seconds{job="mirror", instance="healthy"}', values: '1x10'}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaStandbyBehind", instance="stopped"}', value: 1}
+          - {labels: '{alertname="OttlaStandbyBehind", instance="slow"}', value: 1}
+          - {labels: '{alertname="OttlaStandbyOffsetsOld", instance="blocked"}', value: 1}
+
   - name: certificates are reported two weeks before they expire
     interval: 1m
     input_series:

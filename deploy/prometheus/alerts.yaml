@@ -201,3 +201,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot upload to the object store, so its disks will fill."
           description: Run `ottla doctor` for the partitions. The node's log has the store's error.
+
+  # These rules need the metrics of `ottla mirror --keep-offsets`, in a job with any name.
+  - name: ottla-standby
+    rules:
+      - alert: OttlaStandbyBehind
+        # A mirror that has stopped reports no lag, so this remembers each one for a day.
+        expr: |
+          max by (job, instance) (ottla_mirror_lag_seconds > 60)
+          or group by (job, instance) (last_over_time(ottla_mirror_lag_seconds[1d])) and on (job, instance) up == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby topics of mirror {{ $labels.instance }} are behind their source."
+          description: A promotion would lose the records since then. Check that the mirror runs, and read its log.
+      - alert: OttlaStandbyOffsetsOld
+        expr: ottla_mirror_group_offsets_age_seconds > 60 unless on (job, instance) ottla_mirror_lag_seconds > 60
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Mirror {{ $labels.instance }} has not copied group offsets for {{ $value | humanizeDuration }}."
+          description: Consumers would repeat that work after a promotion. The mirror's log names the cause.

@@ -14,6 +14,7 @@
 //! | `swarm` | Generates a script from a seed. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers`, `history` |
 //! | `faults` | Fault models: corruption, power loss, Kafka's writes to a log, and planted bugs. | all above |
 //! | `application` | Runs and checks Ottla's own client. | all above |
+//! | `standby` | Runs and checks the pumps of standby topics, and their promotion. | all above |
 //! | `client` | Model clients, which execute a script's operations, and the recorder of the real client's requests. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers`, `history` |
 //! | `host` | Performs a broker's effects on the simulated network and disks. | `draw`, `ids`, `nanos`, `script`, `environment`, `readers` |
 //! | `world` | One run: executes the events in virtual time, injects the faults and calls the oracles. | all above |
@@ -32,6 +33,7 @@ mod nanos;
 pub mod oracle;
 pub mod readers;
 pub mod script;
+pub mod standby;
 pub mod swarm;
 pub mod world;
 

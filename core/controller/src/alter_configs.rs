@@ -24,7 +24,9 @@ use crate::draft::Draft;
 use crate::features::ELR_VERSION;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
-use crate::{ApiError, ConfigAlteration, ConfigChange, durability, limits, state_topics, tiering};
+use crate::{
+    ApiError, ConfigAlteration, ConfigChange, durability, limits, standby, state_topics, tiering,
+};
 
 const MIN_ISR: &str = "min.insync.replicas";
 const COMPACTION_LAG: &str = ".compaction.lag.ms";
@@ -100,6 +102,8 @@ fn alter(
         let new = TieringConfig::resolve(&layers(&values));
         tiering::check_change(draft.image(), &resource.name, &old, &new)?;
         durability::check(draft.image(), &resource.name, &values)?;
+        standby::check(draft.image(), &resource.name, &values)?;
+        standby::check_replacement(draft.image(), requested)?;
         state_topics::check_change(&proposal, ctx)?;
         durability::record_switch(draft, &resource.name, &values);
         tiering::record_disabling(draft, &resource.name, &old, &new);

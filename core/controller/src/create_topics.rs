@@ -19,7 +19,8 @@ use crate::soft::ControllerSoftState;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
 use crate::{
-    ApiError, CreatedTopic, NewTopic, durability, internal_topics, limits, state_topics, tiering,
+    ApiError, CreatedTopic, NewTopic, durability, internal_topics, limits, standby, state_topics,
+    tiering,
 };
 use ottla_protocol::messages::PartitionRecord;
 
@@ -75,6 +76,7 @@ fn create(
     check_topic(&layers).map_err(invalid)?;
     tiering::check_new(draft.image(), &topic.name, &layers)?;
     durability::check(draft.image(), &topic.name, &configs)?;
+    standby::check(draft.image(), &topic.name, &configs)?;
     state_topics::check_new(draft.image(), ctx, &topic.name, &layers)?;
     let source = TieringConfig::resolve(&layers).source;
     let placed = place(draft.image(), rng, ctx, topic, *remaining)?;

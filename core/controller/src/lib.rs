@@ -66,6 +66,7 @@ mod security_messages;
 mod sessions;
 mod sites;
 mod soft;
+mod standby;
 mod state_topics;
 mod tiering;
 mod topic_name;
@@ -91,6 +92,7 @@ pub use security_messages::{
     SecurityRequest, TokenChange,
 };
 pub use soft::ControllerSoftState;
+pub use standby::STANDBY_TOPICS;
 pub use tiering::TIERED_STORAGE;
 pub use topic_name::check_topic_name;
 pub use view::{ControllerView, Timer};

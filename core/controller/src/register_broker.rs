@@ -16,7 +16,7 @@ use crate::features::unsupported;
 use crate::membership::{assign_to_missing_dir, fence, leave, leave_topics};
 use crate::soft::ControllerSoftState;
 use crate::view::{Deadlines, DecisionContext};
-use crate::{ApiError, Registration, durability, internal_topics, tiering};
+use crate::{ApiError, Registration, durability, internal_topics, standby, tiering};
 
 /// The broker's epoch.
 pub(crate) fn decide(
@@ -29,6 +29,7 @@ pub(crate) fn decide(
     check_dirs(draft, broker)?;
     check_features(draft, broker)?;
     tiering::check_broker(draft.image(), broker)?;
+    standby::check_broker(draft.image(), broker)?;
     let is_new = draft.image().broker(broker.id).is_none();
     if let Some(old) = draft.image().broker(broker.id).cloned() {
         if old.incarnation == broker.incarnation {

@@ -118,6 +118,9 @@ pub enum Origin {
     },
     /// This node. Control batches are allowed, and sequence numbers are not checked.
     Node,
+    /// The mirror of a standby topic. The untrusted batches have their offsets, and are appended
+    /// with [`crate::Log::append_copies`].
+    Mirror,
 }
 
 /// The offsets assigned to an appended batch.

@@ -372,6 +372,11 @@ impl Producers {
         !self.open.is_empty()
     }
 
+    /// The producer of the oldest open transaction.
+    pub(crate) fn oldest_open(&self) -> Option<ProducerId> {
+        self.open.first().map(|(_, id)| *id)
+    }
+
     /// Whether a producer has a transaction open.
     pub(crate) fn is_in_transaction(&self, id: ProducerId, epoch: i16) -> bool {
         let known = self.by_id.get(&id).filter(|known| known.epoch == epoch);

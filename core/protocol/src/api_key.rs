@@ -1,7 +1,7 @@
 //! Kafka's API keys, and the header version for each key and API version.
 //!
 //! Keys 4 to 7 are retired and are treated like any unknown key: the broker closes the connection
-//! without a response.
+//! without a response. AppendStandby is Ottla's own, with a key that Kafka will not reach.
 
 use std::fmt;
 
@@ -169,6 +169,7 @@ api_keys! {
     92 DeleteShareGroupOffsets 0,
     93 StreamsGroupTopologyDescriptionUpdate 0,
     94 UnregisterController 0,
+    24000 AppendStandby 0,
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ mod batch;
 mod builder;
 mod compression;
 mod control;
+pub mod copied;
 mod crc;
 mod cursor;
 mod header;

@@ -18,9 +18,9 @@
 
 use bytes::Bytes;
 use ottla_log::{AppendRejection, Appended, EndTransaction, Log, Origin, Ready, RejectionKind};
-use ottla_machine::{Emit, LeaderEpoch, Now, Offset, Ticket, plant, sometimes};
+use ottla_machine::{Emit, LeaderEpoch, Now, Offset, ProducerId, Ticket, plant, sometimes};
 use ottla_protocol::ErrorCode;
-use ottla_record::{Header, Malformed};
+use ottla_record::{Header, Malformed, NO_TIMESTAMP};
 
 use crate::promises::{Durability, LogProgress, Promise, Promises};
 use crate::waiters::Waiters;
@@ -306,6 +306,44 @@ impl Replica {
         self.promises
             .on_transactional(appended.next, self.progress());
         self.all.push(ticket, appended);
+        Ok(appended)
+    }
+
+    /// Appends the copies of a standby topic, if there are any. The ticket waits until every
+    /// in-sync replica has promised the entire log.
+    pub fn append_copies(
+        &mut self,
+        now: Now,
+        copies: Option<Ready>,
+        ticket: Ticket,
+    ) -> Result<Appended, AppendRejection> {
+        let leader = self.leader.as_ref().expect("only a leader appends copies");
+        let end = self.log.assigned();
+        let mut appended = Appended {
+            base: end,
+            next: end,
+            append_time_ms: NO_TIMESTAMP,
+            duplicate: true,
+        };
+        if let Some(copies) = copies {
+            let is_transactional;
+            (appended, is_transactional) = self.log.append_copies(now, copies, leader.epoch())?;
+            if is_transactional {
+                self.promises
+                    .on_transactional(appended.next, self.progress());
+            }
+        }
+        self.all.push(ticket, appended);
+        Ok(appended)
+    }
+
+    /// Aborts a producer's open transaction, which has no coordinator in this cluster.
+    pub fn abort(&mut self, now: Now, producer: ProducerId) -> Result<Appended, AppendRejection> {
+        let leader = self.leader.as_ref().expect("only a leader aborts");
+        let abort = self.log.abort_of(producer);
+        let appended = self.log.end_transaction(now, abort, leader.epoch())?;
+        self.promises
+            .on_transactional(appended.next, self.progress());
         Ok(appended)
     }
 

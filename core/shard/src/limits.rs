@@ -294,3 +294,10 @@ pub const FENCED_REPLICA_WAIT_MS: i64 = 3_000;
 /// How long it waits for a replica that is running. Both limits apply only to a leader that has
 /// found no sign of a loss; any other waits for evidence.
 pub const REPLICA_WAIT_MS: i64 = 15_000;
+
+/// The copied transactions that a promoted partition aborts in one step, which takes about a
+/// millisecond.
+pub const ABORTS: usize = 1024;
+
+/// The time until it aborts more of them, or repeats the markers that a full disk has undone.
+pub const ABORT_BACKOFF_MS: i64 = 1000;

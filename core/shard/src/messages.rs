@@ -165,6 +165,20 @@ pub struct Append {
     /// The transaction that the producer claims. The caller has already rejected client writes to
     /// internal topics.
     pub transaction: Option<Transactional>,
+    /// For a standby topic, the source that a mirror has copied from. `records` then has any number
+    /// of batches with their offsets, and the response is [`Answer::Copied`].
+    pub copy_of: Option<Arc<str>>,
+}
+
+/// The offsets of a standby partition after an append of copies. All of it is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Copied {
+    /// The log start offset.
+    pub log_start_offset: Offset,
+    /// The first offset of the oldest open transaction, or else the end.
+    pub last_stable_offset: Offset,
+    /// The offset at which the next copies must start.
+    pub end_offset: Offset,
 }
 
 pub use group::Transactional;
@@ -521,6 +535,8 @@ pub enum ShardReply {
 pub enum Answer {
     /// The result of `Append`.
     Appended(Appended),
+    /// The result of an append to a standby.
+    Copied(Copied),
     /// The result of `Read`.
     Read(ReadAnswer),
     /// The result of `Query::ListOffset`.

@@ -92,7 +92,8 @@ pub(crate) struct Selection {
     host: Vec<String>,
 }
 
-/// The operations besides `All` that Kafka checks on each type of resource.
+/// The operations besides `All` that Kafka checks on each type of resource. Only Ottla checks
+/// `Write` on the cluster, for the mirror of standby topics.
 const OPERATIONS: [(ResourceType, &[AclOperation]); 6] = [
     (
         ResourceType::Topic,
@@ -114,6 +115,7 @@ const OPERATIONS: [(ResourceType, &[AclOperation]); 6] = [
     (
         ResourceType::Cluster,
         &[
+            Write,
             Create,
             Delete,
             Alter,

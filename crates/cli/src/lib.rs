@@ -39,6 +39,7 @@ mod target;
 mod token;
 pub mod toml_file;
 mod topic;
+mod topic_promote;
 mod topic_repair;
 mod topic_views;
 mod transaction;

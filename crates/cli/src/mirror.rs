@@ -1,5 +1,7 @@
 //! `ottla mirror`: the flags and the output of [`Mirror`]. `docs/mirror.md` is the manual.
 
+mod standby;
+
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -9,8 +11,8 @@ use indicatif::ProgressBar;
 use ottla_client::Blocking;
 use ottla_machine::CollectBTree;
 use ottla_operations::mirror::{
-    Action, Cutover, Event, Failure, Metrics, Mirror, Options, Pattern, SCHEMAS_TOPIC, SchemaCopy,
-    SchemaCutover, Verified,
+    Action, Ahead, Cutover, Event, Failure, Metrics, Mirror, Options, Pattern, SCHEMAS_TOPIC,
+    SchemaCopy, SchemaCutover, TopicPlan, Verified,
 };
 use ottla_operations::units::{bytes, count};
 use ottla_settings::address::Address;
@@ -37,6 +39,7 @@ pub type ServeMetrics = fn(Address, Metrics) -> Result<Address>;
     .args(["to", "to_profile", "to_command_config", "to_registry"])))]
 #[command(
     after_help = "The connection flags select the source, which the mirror only reads.
+With --keep-offsets, a cutover also turns the topics of an Ottla source into standbys.
 
 To move clients to another cluster:
   1. Start the mirror, and wait until its lag is small.
@@ -48,6 +51,8 @@ Examples:
   ottla mirror --pattern '.*' -b old:9092 --to new:9092 --throttle 50MB --metrics 127.0.0.1:9101
   ottla mirror --pattern '.*' -b old:9092 --to new:9092 --verify
   ottla mirror --pattern '.*' --profile old --to-profile new --schemas --cutover
+  ottla mirror --pattern '.*' -b old:9092 --to new:9092 --keep-offsets
+  ottla mirror --pattern '.*' -b new:9092 --to old:9092 --keep-offsets --fail-back ./saved
   ottla mirror --registry http://old:8081 --to-registry http://new:8081 --cutover"
 )]
 pub(crate) struct Arguments {
@@ -74,6 +79,13 @@ pub(crate) struct Arguments {
     /// Copy the Schema Registry with its ids; without topics, copy nothing else
     #[arg(long)]
     schemas: bool,
+    /// Copy to read-only standby topics with the source's offsets; the target must be Ottla
+    #[arg(long, requires = "records", conflicts_with = "compression")]
+    keep_offsets: bool,
+    /// After a disaster, prepare the former source in --to as a standby, save the records that only it has, and exit
+    #[arg(long, value_name = "DIRECTORY", requires = "keep_offsets")]
+    #[arg(conflicts_with_all = ["comparison", "dry_run", "metrics"])]
+    fail_back: Option<PathBuf>,
     /// Compare what has been copied, beside the running mirror, so that the cutover can skip it
     #[arg(long, requires = "records", conflicts_with = "dry_run")]
     verify: bool,
@@ -139,12 +151,14 @@ impl Arguments {
     }
 
     fn target(&self, cx: &Context) -> Target {
+        let compression = format!("compression.type={}", self.compression);
         Target {
             bootstrap: self.to.clone(),
             profile: self.to_profile.clone(),
             command_config: self.to_command_config.clone(),
             registry: self.to_registry.clone(),
-            settings: vec![format!("compression.type={}", self.compression)],
+            // The commands that a mirror suggests repeat these settings.
+            settings: Vec::from_iter((!self.keep_offsets).then_some(compression)),
             timeout: cx.flags.timeout,
             ..Target::default()
         }
@@ -183,21 +197,30 @@ pub(crate) fn run(arguments: Arguments, serve_metrics: ServeMetrics, cx: &Contex
     if let Some(warning) = mirror.check_schemas().wait()? {
         cx.out.warn(warning);
     }
-    if arguments.dry_run {
-        show_plan(&mirror, cx)?;
-        cx.out.note(format!(
-            "Dry run: this would copy from {source} to {target}."
-        ));
-        return Ok(());
+    if !arguments.dry_run {
+        target.check_writable()?;
     }
-    target.check_writable()?;
-    if arguments.verify {
-        cx.out.note(format!("Comparing {source} with {target}."));
-        return verify(&mirror, cx);
-    }
-    if let Some(address) = arguments.metrics {
+    if let Some(address) = arguments.metrics.clone() {
         let bound = serve_metrics(address, mirror.metrics())?;
         cx.out.note(format!("Metrics: http://{bound}/metrics"));
+    }
+    match arguments.keep_offsets {
+        true => standby::run(mirror, &arguments, [source, &target], cx),
+        false => run_mirror(&mirror, &arguments, [source, &target], cx),
+    }
+}
+
+fn run_mirror(
+    mirror: &Mirror,
+    arguments: &Arguments,
+    clusters @ [source, target]: [&Cluster; 2],
+    cx: &Context,
+) -> Result {
+    if arguments.dry_run {
+        return show_plan(mirror.plan().wait()?, clusters, cx);
+    }
+    if arguments.verify {
+        return verify(async |observer| mirror.verify(observer).await, clusters, cx);
     }
     cx.out.note(format!("Mirroring from {source} to {target}."));
     let mut display = Display::new(cx);
@@ -208,15 +231,20 @@ pub(crate) fn run(arguments: Arguments, serve_metrics: ServeMetrics, cx: &Contex
     }
     let cutover = cx.interrupt().until(mirror.cut_over(observer));
     display.bar.finish_and_clear();
-    report(
-        &cutover.ok_or_else(|| Error::failed("interrupted: the cutover is incomplete"))??,
-        cx,
-    )
+    let cutover =
+        cutover.ok_or_else(|| Error::failed("interrupted: the cutover is incomplete"))??;
+    cx.out.object(&cutover)?;
+    report(&cutover, cx)
 }
 
-fn verify(mirror: &Mirror, cx: &Context) -> Result {
+fn verify(
+    compare: impl AsyncFnOnce(&mut dyn FnMut(Event)) -> std::result::Result<Ahead, Failure>,
+    [source, target]: [&Cluster; 2],
+    cx: &Context,
+) -> Result {
+    cx.out.note(format!("Comparing {source} with {target}."));
     let mut display = Display::new(cx);
-    let result = (cx.interrupt()).until(mirror.verify(&mut |event| display.show(event)));
+    let result = (cx.interrupt()).until(compare(&mut |event| display.show(event)));
     display.bar.finish_and_clear();
     let ahead =
         result.ok_or_else(|| Error::failed("interrupted: the comparison is incomplete"))??;
@@ -329,8 +357,7 @@ impl From<Failure> for Error {
     }
 }
 
-fn show_plan(mirror: &Mirror, cx: &Context) -> Result {
-    let plans = mirror.plan().wait()?;
+fn show_plan(plans: Vec<TopicPlan>, [source, target]: [&Cluster; 2], cx: &Context) -> Result {
     plans
         .iter()
         .flat_map(|it| &it.warnings)
@@ -351,7 +378,11 @@ fn show_plan(mirror: &Mirror, cx: &Context) -> Result {
             it.lag.to_string(),
         ]
     });
-    cx.out.list(&table, "No topic matches.")
+    cx.out.list(&table, "No topic matches.")?;
+    cx.out.note(format!(
+        "Dry run: this would copy from {source} to {target}."
+    ));
+    Ok(())
 }
 
 fn report_records(verified: &Verified, cx: &Context) -> Result {
@@ -371,7 +402,6 @@ fn report_records(verified: &Verified, cx: &Context) -> Result {
 }
 
 fn report(cutover: &Cutover, cx: &Context) -> Result {
-    cx.out.object(cutover)?;
     report_records(&cutover.verified, cx)?;
     cutover
         .schemas

@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::error::{Error, Failures, Result};
 use crate::flags::{Confirm, parse_pair, parse_position};
 use crate::output::Table;
-use crate::{restore, topic_repair, topic_views};
+use crate::{restore, topic_promote, topic_repair, topic_views};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -74,6 +74,8 @@ pub(crate) enum Command {
     Repair(topic_repair::Repair),
     /// Recreate tiered topics from an object store, after the loss of their cluster
     Restore(restore::Restore),
+    /// Make standby topics writable, after the loss of their source
+    Promote(topic_promote::Promote),
 }
 
 #[derive(Args, Debug)]
@@ -175,6 +177,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
         Command::Trim(arguments) => trim(arguments, cx),
         Command::Repair(arguments) => topic_repair::run(arguments, cx),
         Command::Restore(arguments) => restore::run(&arguments, cx),
+        Command::Promote(arguments) => topic_promote::run(&arguments, cx),
     }
 }
 

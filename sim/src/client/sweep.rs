@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use super::producer::EncodedBatch;
 use super::topics;
 use crate::history::{Fetched, FetchedBatch, Listed, Named, Produced, TopicMetadata};
+use crate::script::standby::STANDBYS;
 use crate::script::{MS, Nanos, Place};
 
 /// The maximum number of partitions per request.
@@ -190,6 +191,10 @@ impl Sweep {
             let Some(number) = Place::topic_number(&topic.name) else {
                 continue;
             };
+            if STANDBYS.contains(&number) {
+                // Their batches were sent to another topic, and the oracle `standby` checks them.
+                continue;
+            }
             let partitions = topic.partitions.iter();
             places.extend(partitions.map(|(partition, ..)| Place::new(number, *partition)));
         }

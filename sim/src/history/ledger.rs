@@ -271,6 +271,12 @@ impl Ledger {
             || keyed.is_none_or(|keyed| keyed.newest > offset || !keyed.anywhere.is_empty())
     }
 
+    /// Notes that a mirror may ask a standby partition to delete the records below an offset.
+    pub fn give_up(&mut self, topic: Arc<str>, index: i32, before: i64) {
+        let known = self.given_up.entry((topic, index)).or_insert(before);
+        *known = before.max(*known);
+    }
+
     /// The highest offset of a DeleteRecords request for this partition.
     pub fn given_up(&self, topic: &Arc<str>, index: i32) -> i64 {
         let offset = self.given_up.get(&(Arc::clone(topic), index));

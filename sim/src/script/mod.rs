@@ -12,6 +12,7 @@ mod operations;
 pub mod security;
 pub mod share;
 mod site;
+pub mod standby;
 mod store;
 pub mod text;
 pub mod topology;
@@ -78,6 +79,9 @@ pub struct Script {
     /// The object store, if topics are tiered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<StoreScript>,
+    /// The mirrors, if there are standby topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<standby::Standby>,
 }
 
 /// Whether these topic settings enable compaction.

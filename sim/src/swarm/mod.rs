@@ -25,6 +25,7 @@ mod settings;
 mod share;
 mod silence;
 mod sizes;
+mod standby;
 pub mod strikes;
 mod tiered;
 mod topics;
@@ -74,13 +75,17 @@ pub enum Profile {
     Corruption,
     /// Like `Mixed`, but topics always set and change `flush.on.ack`.
     Durability,
+    /// Like `Mixed`, but mirrors copy topics to standby topics, which are promoted. `Mixed` does not
+    /// include it.
+    Standby,
     /// `Mixed` and the profiles that it does not include, chosen at random for each seed.
     All,
 }
 
 /// The profiles of `All`, with their shares of a hundred seeds.
-const SHARES: [(Profile, u64); 8] = [
-    (Profile::Mixed, 64),
+const SHARES: [(Profile, u64); 9] = [
+    (Profile::Mixed, 60),
+    (Profile::Standby, 4),
     (Profile::Client, 12),
     (Profile::Security, 8),
     (Profile::Groups, 6),
@@ -92,7 +97,7 @@ const SHARES: [(Profile, u64); 8] = [
 
 impl Profile {
     /// All profiles with their names.
-    pub const ALL: [(&'static str, Profile); 17] = [
+    pub const ALL: [(&'static str, Profile); 18] = [
         ("mixed", Profile::Mixed),
         ("calm", Profile::Calm),
         ("crashes", Profile::Crashes),
@@ -109,6 +114,7 @@ impl Profile {
         ("disks", Profile::Disks),
         ("corruption", Profile::Corruption),
         ("durability", Profile::Durability),
+        ("standby", Profile::Standby),
         ("all", Profile::All),
     ];
 
@@ -138,6 +144,12 @@ impl Profile {
 pub fn script(seed: u64, profile: Profile) -> Script {
     let profile = profile.of_seed(seed);
     let mut script = without_strikes(seed, profile);
+    if profile == Profile::Standby {
+        standby::add(
+            &mut Draw::new(seed).stream(Domain::Script, 202),
+            &mut script,
+        );
+    }
     let mut stream = Draw::new(seed).stream(Domain::Script, 201);
     let (_, kind, _) = shape(Draw::new(seed), profile);
     if script.faults.is_empty() || kind == Profile::Calm {
@@ -256,7 +268,7 @@ fn choose_workload(draw: Draw, base: Profile, profile: Profile, script: &mut Scr
         Profile::Groups => Focus::Groups,
         Profile::Share => Focus::Share,
         Profile::Security if stream(42).one_in(8) => Focus::Share,
-        Profile::Tiered | Profile::Durability if script.is_cluster() => {
+        Profile::Tiered | Profile::Durability | Profile::Standby if script.is_cluster() => {
             *stream(22).pick(&[Focus::Everything, Focus::Replication, Focus::Transactions])
         }
         _ => Focus::draw(&mut stream(22), size, &script.topology),
@@ -264,6 +276,8 @@ fn choose_workload(draw: Draw, base: Profile, profile: Profile, script: &mut Scr
     let is_secured = base == Profile::Security;
     let has_many_members = matches!(focus, Focus::Groups | Focus::Share);
     let is_large = (stream(16).one_in(3) || focus == Focus::Coordinators) && !is_secured;
+    // A mirror's appends would exceed the `socket.request.max.bytes` of such a run.
+    let is_large = is_large && base != Profile::Standby;
     if script.is_cluster() || is_large || is_secured || has_many_members {
         cluster::speed_up(&mut script.weather);
     }
@@ -278,6 +292,7 @@ fn choose_workload(draw: Draw, base: Profile, profile: Profile, script: &mut Scr
         ordinary::before_workload(&mut stream(29), focus, script);
     }
     let has_transactions = match focus {
+        Focus::Everything if base == Profile::Standby => !stream(37).one_in(4),
         Focus::Everything if script.is_cluster() => stream(37).coin(),
         Focus::Everything | Focus::Share => stream(37).one_in(3),
         Focus::Replication => stream(37).one_in(4),
@@ -358,6 +373,7 @@ fn shape(draw: Draw, profile: Profile) -> (Profile, Profile, u64) {
         (_, Profile::Single, 0) => Profile::Calm,
         (_, Profile::Single, 1..=4) | (.., 1) => Profile::Crashes,
         (.., 5) => Profile::Network,
+        (Profile::Standby, _, 6) => Profile::Mixed,
         (_, Profile::Single, 6) if !is_groups && !is_share && profile != Profile::Tiered => {
             Profile::Idle
         }

@@ -27,6 +27,7 @@ impl World {
     pub(super) fn on_client_time(&mut self, id: u32) {
         self.run_application(id, None);
         self.run_user(id, None);
+        self.run_standbys(id, None);
         let is_due = |place: &usize| self.awake[*place].is_some_and(|at| at <= self.now);
         let Some(place) = self.place_of(id).filter(is_due) else {
             return;
@@ -40,6 +41,7 @@ impl World {
     pub(super) fn on_client_net(&mut self, id: u32, notification: ClientSocketEvent) {
         self.run_application(id, Some(&notification));
         self.run_user(id, Some(&notification));
+        self.run_standbys(id, Some(&notification));
         let Some(place) = self.place_of(id) else {
             return;
         };

@@ -164,7 +164,8 @@ impl World {
             let dir = format!("{}-{}", topic.name, partition.index);
             let is_empty =
                 |id: &NodeId| damage::is_empty_replica(&self.env.nodes[index(*id)].media, &dir);
-            if assignment.replicas.iter().all(is_empty) {
+            let is_standby = crate::script::standby::source_of(&topic.name).is_some();
+            if assignment.replicas.iter().all(is_empty) && !is_standby {
                 for id in &assignment.replicas {
                     let media = &mut self.env.nodes[index(*id)].media;
                     damage::start_at(media, &dir, i64::from(i32::MAX) - 20);

@@ -22,6 +22,7 @@ mod phases;
 mod process;
 mod rehearsal;
 pub mod scale;
+mod standby;
 mod store;
 pub mod trace;
 mod turns;
@@ -131,6 +132,8 @@ pub struct World {
     clients: Vec<Client>,
     applications: Option<Applications>,
     recorder: Recorder,
+    /// The mirrors of standby topics.
+    standbys: Option<crate::standby::Standbys>,
     users: Vec<User>,
     /// When each client is on the agenda.
     awake: Vec<Option<Nanos>>,
@@ -186,6 +189,7 @@ impl World {
             clients: Vec::new(),
             applications: None,
             recorder: Recorder::default(),
+            standbys: None,
             users: Vec::new(),
             awake: Vec::new(),
             armed: Vec::new(),
@@ -214,6 +218,7 @@ impl World {
         world.begin();
         world.start_applications(lines);
         world.start_users();
+        world.start_standbys();
         world
     }
 
@@ -425,6 +430,7 @@ impl World {
             seen => self.trace(lane, || crate::world::messages::trace(seen)),
         }
         self.show_applications(node, seen);
+        self.show_standbys(node, seen);
         if let Some(export) = &mut self.export {
             export.see(self.now, node, seen);
         }

@@ -75,6 +75,7 @@ impl World {
         let is_idle = || {
             self.clients.iter().all(Client::is_idle)
                 && self.users.iter().all(|it| it.wake_at().is_none())
+                && self.standbys.as_ref().is_none_or(|it| it.is_over())
         };
         match self.phase {
             Phase::Faulty | Phase::Over => {}
@@ -268,6 +269,7 @@ impl World {
         pending.extend(busy.map(|client| format!("client {} is busy", client.id())));
         pending.push(format!("{} voters", self.observer.metadata.voters.len()));
         pending.extend(group);
+        pending.extend(self.pending_standbys());
         pending.join("; ")
     }
 }

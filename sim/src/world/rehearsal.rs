@@ -74,6 +74,7 @@ impl World {
             faults: Vec::new(),
             clients: Vec::new(),
             applications: Vec::new(),
+            standby: None,
             security: self.script.security.clone(),
             store: self.script.store.as_ref().map(|it| StoreScript {
                 latency: it.latency,

@@ -137,6 +137,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Option<Case> {
         of_transactions,
         of_share_state,
         of_share_partitions,
+        of_standby_topics,
     ];
     match (key, of_controller) {
         (ApiKey::Fetch, true) => Some(fetch(version).by_id(false).needs(ClusterAction, Cluster)),
@@ -560,6 +561,29 @@ fn fetch(v: i16) -> Case {
         FetchResponse
     )
     .by_id(v >= 13)
+}
+
+fn of_standby_topics(key: ApiKey, v: i16) -> Option<Case> {
+    if key != ApiKey::AppendStandby {
+        return None;
+    }
+    let mut builder = Builder::new(BuilderSettings::default());
+    builder.append(1_700_000_000_000, None, Some(b"value"), &[]);
+    let records = builder.finish();
+    let case = case!(
+        v,
+        AppendStandbyRequest {
+            timeout_ms: 1000,
+            topics: vec![message!(append_standby_request::AppendStandbyTopic {
+                name: "t".into(),
+                partitions: vec![message!(append_standby_request::AppendStandbyPartition {
+                    records: Some(Records::Bytes(&records))
+                })],
+            })],
+        },
+        AppendStandbyResponse
+    );
+    Some(case.needs(Write, Cluster).needs(Write, Topic))
 }
 
 fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {

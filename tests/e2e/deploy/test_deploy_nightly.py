@@ -403,7 +403,8 @@ def test_every_panel_and_rule_works_on_a_secured_release(own, tmp_path):
     queries = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
     queries += [re.sub(r"label_values\((.*), (\w+)\)", r'\1{\2!=""}', it["query"]).replace("}{", ",")
                 for it in dashboard["templating"]["list"] if it["type"] == "query"]
-    queries += re.findall(r"\b(?:kafka|ottla)_\w+", (DEPLOY / "prometheus" / "alerts.yaml").read_text())
+    # No mirror runs here. test_cli_standby.py scrapes its metrics.
+    queries += re.findall(r"\b(?!ottla_mirror_)(?:kafka|ottla)_\w+", (DEPLOY / "prometheus" / "alerts.yaml").read_text())
     with prometheus(tmp_path, [pod.address_of("metrics") for pod in release.pods]) as api, load(release.pods[0].address, "orders"):
         internal("consume", "orders", "--group", "billing", "--count", 10)
         internal("consume", "orders", "--share-group", "workers", "--count", 10)

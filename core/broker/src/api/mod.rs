@@ -149,6 +149,7 @@ static TABLE: &[Api] = &[
     share::describe_share_group_offsets::API,
     share::alter_share_group_offsets::API,
     share::delete_share_group_offsets::API,
+    records::append_standby::API,
 ];
 
 /// The APIs of the controller listener: the quorum's, those of other nodes, and admin requests.
@@ -216,12 +217,14 @@ pub(crate) fn serves(key: ApiKey, version: i16, of_controller: bool) -> bool {
 }
 
 /// The API key of a request that may run concurrently with earlier ones of that key on its
-/// connection: Produce, OffsetCommit and WriteShareGroupState. Run one at a time, each would wait
-/// for its own sync, and a consumer that commits every record would delay its heartbeats.
+/// connection: Produce, AppendStandby, OffsetCommit and WriteShareGroupState. Run one at a time,
+/// each would wait for its own sync, and a consumer that commits every record would delay its
+/// heartbeats.
 pub(crate) fn overlaps(frame: &[u8]) -> Option<i16> {
     let kind = i16::from_be_bytes(*frame.first_chunk()?);
     let may = [
         ApiKey::Produce,
+        ApiKey::AppendStandby,
         ApiKey::OffsetCommit,
         ApiKey::WriteShareGroupState,
     ]

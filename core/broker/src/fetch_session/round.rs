@@ -217,6 +217,7 @@ impl Session {
             | Answer::EpochEnd { .. }
             | Answer::Deleted { .. }
             | Answer::Location(_)
+            | Answer::Copied(_)
             | Answer::Relocating
             | Answer::DiskSpace { .. }
             | Answer::Batches { .. }

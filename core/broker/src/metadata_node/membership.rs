@@ -16,7 +16,7 @@
 
 use ottla_controller::{
     AFTER_CRASH, Heartbeat, HeartbeatReply, READABLE_FEATURES, Registration, Request, Response,
-    TIERED_STORAGE, TOPIC_DURABILITY,
+    STANDBY_TOPICS, TIERED_STORAGE, TOPIC_DURABILITY,
 };
 use ottla_machine::{NodeId, Now, Offset, Time};
 use ottla_metadata::{ControllerNode, Endpoint, FeatureRange};
@@ -372,6 +372,7 @@ impl Membership {
         };
         let mut features = features();
         features.push(supported(TOPIC_DURABILITY));
+        features.push(supported(STANDBY_TOPICS));
         if !booted.clean && booted.stopped_epoch.is_some() {
             features.push(supported(AFTER_CRASH));
         }

@@ -408,7 +408,7 @@ impl Connection {
     /// The class of the next frame.
     pub fn class(&self, size: usize) -> RequestClass {
         match self.head(size).key() {
-            Some(ApiKey::Produce) => RequestClass::Produce,
+            Some(ApiKey::Produce | ApiKey::AppendStandby) => RequestClass::Produce,
             _ if self.is_node && size <= limits::NODE_FRAME_BYTES => RequestClass::Node,
             _ => RequestClass::Client,
         }

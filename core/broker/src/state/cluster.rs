@@ -2,8 +2,8 @@
 //! addresses, features and configs. The image comes from the metadata node.
 
 use ottla_machine::{Endpoint, NodeId};
-use ottla_metadata::config::Layers;
-use ottla_metadata::{Broker, Image, Partition, Topic};
+use ottla_metadata::config::{Layers, standby_source};
+use ottla_metadata::{Broker, Image, Partition, Resource, Topic};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::PartitionId;
 
@@ -35,6 +35,11 @@ pub(crate) struct BrokerAddress {
 /// Whether a topic is internal.
 pub(crate) fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
+}
+
+/// Whether a topic is a standby of another cluster's.
+pub(crate) fn is_standby(image: &Image, name: &str) -> bool {
+    standby_source(image.config(&Resource::topic(name))).is_some()
 }
 
 /// Whether a string is a valid topic name.

@@ -15,6 +15,7 @@ mod placement;
 mod random_walk;
 mod reassignments;
 mod security;
+mod standby;
 mod state_topics;
 mod tiering;
 mod topics;

@@ -4,6 +4,8 @@
 //! Each queued batch records the state that it changed, so that the append can be undone exactly if
 //! the disk is full.
 
+mod copies;
+mod rejections;
 pub(crate) mod roll;
 pub(crate) mod validation;
 pub(crate) mod writer;

@@ -25,9 +25,10 @@ use ottla_record::{
     clear_timestamp_type_bit, recompress, restamp_append_time, set_max_timestamp,
 };
 
+use super::copies;
+use super::rejections::{check_size, invalid, malformed, most_bytes, too_large};
 use crate::limits::{
-    BATCH_BYTES, JOB_BYTES, RECORD_COST_BYTES, RECORD_ERRORS, TRUSTED_TIMESTAMP_MS,
-    decompression_limit,
+    JOB_BYTES, RECORD_COST_BYTES, RECORD_ERRORS, TRUSTED_TIMESTAMP_MS, decompression_limit,
 };
 use crate::{AppendRejection, LogConfig, Origin, Ready, RejectionKind};
 
@@ -38,6 +39,7 @@ pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin:
     };
     match (header.compression(), origin) {
         (Err(_), _) | (_, Origin::Node) => false,
+        (_, Origin::Mirror) => copies::needs_job(config, records),
         (Ok(codec), _) if config.validates_in_jobs && cost(&header, codec) >= JOB_BYTES => true,
         (Ok(Compression::None), _) => needs_recompression(config, Compression::None),
         (Ok(codec), Origin::Client { .. }) => {
@@ -92,6 +94,9 @@ pub(crate) fn validate(
     records: Bytes,
     origin: Origin,
 ) -> Result<Ready, AppendRejection> {
+    if origin == Origin::Mirror {
+        return copies::validate(config, &records);
+    }
     if origin == Origin::Node {
         let header = *one_batch(&records)?.header();
         return Ok(Ready {
@@ -115,19 +120,7 @@ pub(crate) fn validate(
     let records = rewritten.map_or(records, Bytes::from);
     // Parse the header again, because the batch may have been rewritten.
     let header = Header::parse(&records).map_err(malformed)?;
-    if header.size() > most_bytes(config) {
-        return Err(too_large(header.size(), config));
-    }
-    if header.size() as u64 > config.segment_bytes {
-        return Err(AppendRejection::new(
-            RejectionKind::LargerThanSegment,
-            format!(
-                "the batch is {} bytes, which exceeds segment.bytes ({})",
-                header.size(),
-                config.segment_bytes
-            ),
-        ));
-    }
+    check_size(config, &header)?;
     Ok(Ready {
         header,
         records,
@@ -138,36 +131,6 @@ pub(crate) fn validate(
         },
         origin,
     })
-}
-
-fn malformed(why: Malformed) -> AppendRejection {
-    let kind = match why {
-        Malformed::Crc | Malformed::Magic(_) | Malformed::Length(_) => RejectionKind::Corrupt,
-        Malformed::Codec(_) => RejectionKind::UnknownCodec,
-        Malformed::TooLarge => RejectionKind::TooLarge,
-        _ => RejectionKind::InvalidRecord,
-    };
-    AppendRejection::new(kind, format!("invalid record batch: {why}"))
-}
-
-fn invalid(why: impl Into<String>) -> AppendRejection {
-    AppendRejection::new(RejectionKind::InvalidRecord, why)
-}
-
-fn too_large(size: usize, config: &LogConfig) -> AppendRejection {
-    AppendRejection::new(
-        RejectionKind::TooLarge,
-        format!(
-            "the batch is {size} bytes, which exceeds max.message.bytes ({})",
-            most_bytes(config)
-        ),
-    )
-}
-
-/// The maximum batch size. Regardless of the topic's setting, a batch that is too large for
-/// recovery to accept must never be acknowledged.
-fn most_bytes(config: &LogConfig) -> usize {
-    config.max_message_bytes.min(BATCH_BYTES)
 }
 
 fn one_batch(records: &Bytes) -> Result<Batch<'_>, AppendRejection> {

@@ -6,6 +6,7 @@ mod history;
 mod batch_ranges;
 mod clocks;
 mod compaction;
+mod copies;
 mod corruption;
 mod crash;
 mod cursor;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_formats::properties::{entries, trimmed};
+use ottla_protocol::standby;
 
 use super::Layers;
 use super::check::parse_boolean;
@@ -11,6 +12,11 @@ use super::check::parse_boolean;
 /// controller would accept a dynamic one, which a node's other guarantees cannot follow.
 pub fn flush_on_ack(configs: Option<&BTreeMap<String, String>>) -> Option<bool> {
     parse_boolean(trimmed(configs?.get("flush.on.ack")?))
+}
+
+/// The source of a standby topic with these configs, or `None` for a writable topic.
+pub fn standby_source(configs: Option<&BTreeMap<String, String>>) -> Option<&str> {
+    configs?.get(standby::SOURCE).map(String::as_str)
 }
 
 /// The effective configs of one topic on one node.

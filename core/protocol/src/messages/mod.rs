@@ -33,6 +33,8 @@ pub mod alter_user_scram_credentials_request;
 pub mod alter_user_scram_credentials_response;
 pub mod api_versions_request;
 pub mod api_versions_response;
+pub mod append_standby_request;
+pub mod append_standby_response;
 pub mod assign_replicas_to_dirs_request;
 pub mod assign_replicas_to_dirs_response;
 pub mod begin_quorum_epoch_request;
@@ -316,6 +318,8 @@ pub use alter_user_scram_credentials_request::AlterUserScramCredentialsRequest;
 pub use alter_user_scram_credentials_response::AlterUserScramCredentialsResponse;
 pub use api_versions_request::ApiVersionsRequest;
 pub use api_versions_response::ApiVersionsResponse;
+pub use append_standby_request::AppendStandbyRequest;
+pub use append_standby_response::AppendStandbyResponse;
 pub use assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 pub use assign_replicas_to_dirs_response::AssignReplicasToDirsResponse;
 pub use begin_quorum_epoch_request::BeginQuorumEpochRequest;
@@ -665,5 +669,6 @@ pub fn versions(key: ApiKey) -> RangeInclusive<i16> {
         ApiKey::DeleteShareGroupOffsets => 0..=0,
         ApiKey::StreamsGroupTopologyDescriptionUpdate => 0..=0,
         ApiKey::UnregisterController => 0..=0,
+        ApiKey::AppendStandby => 0..=0,
     }
 }

@@ -300,6 +300,9 @@ pub fn refuse(
         ApiKey::UnregisterController => UnregisterControllerRequest::decode(r, version)?
             .refused(version, error)
             .encode(w, version),
+        ApiKey::AppendStandby => AppendStandbyRequest::decode(r, version)?
+            .refused(version, error)
+            .encode(w, version),
     })
 }
 
@@ -379,6 +382,7 @@ pub fn is_about(
         ApiKey::DeleteShareGroupOffsets => {
             DeleteShareGroupOffsetsRequest::decode(r, version)?.is_about(is)
         }
+        ApiKey::AppendStandby => AppendStandbyRequest::decode(r, version)?.is_about(is),
         _ => false,
     })
 }

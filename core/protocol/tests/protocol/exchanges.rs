@@ -17,8 +17,9 @@ const NEWER_VERSION: [ApiKey; 5] = [
     ApiKey::StreamsGroupDescribe,
 ];
 
-/// The APIs without a recorded exchange. The last two are new in Apache Kafka 4.4.
-const NOT_RECORDED: [ApiKey; 16] = [
+/// The APIs without a recorded exchange. The last is Ottla's own, and the two before it are new in
+/// Apache Kafka 4.4.
+const NOT_RECORDED: [ApiKey; 17] = [
     ApiKey::AddOffsetsToTxn,
     ApiKey::AlterConfigs,
     ApiKey::AlterReplicaLogDirs,
@@ -35,6 +36,7 @@ const NOT_RECORDED: [ApiKey; 16] = [
     ApiKey::RemoveRaftVoter,
     ApiKey::StreamsGroupTopologyDescriptionUpdate,
     ApiKey::UnregisterController,
+    ApiKey::AppendStandby,
 ];
 
 /// A recorded request and its response, as complete frames without the length prefix.

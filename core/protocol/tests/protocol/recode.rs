@@ -36,6 +36,8 @@ macro_rules! messages {
             AlterUserScramCredentialsResponse
             ApiVersionsRequest
             ApiVersionsResponse
+            AppendStandbyRequest
+            AppendStandbyResponse
             AssignReplicasToDirsRequest
             AssignReplicasToDirsResponse
             BeginQuorumEpochRequest

@@ -1,9 +1,10 @@
 //! Compares the specs with Kafka's own schemas.
 //!
-//! The schemas are those of Kafka 4.4.
+//! The schemas are those of Kafka 4.4, which has no AppendStandby.
 
 use crate::specs;
 use ottla_generator::{Field, Kind, Message, Struct, Type, Versions, workspace};
+use ottla_protocol::ApiKey;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -198,7 +199,8 @@ fn specs_match_kafka_schemas() {
         .filter_map(|path| schema(path))
         .map(|schema| (schema.name.clone(), schema))
         .collect();
-    let specs = specs();
+    let mut specs = specs();
+    specs.retain(|spec| spec.key != Some(ApiKey::AppendStandby.code()));
     for spec in &specs {
         let schema = schemas
             .get(&spec.name)

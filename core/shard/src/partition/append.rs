@@ -20,7 +20,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::{Acks, Replica};
 
 use super::verification::{PendingWrite, Producer, VerificationStep};
-use super::{Partition, Partitions};
+use super::{Partition, Partitions, standby};
 use crate::state::operations::{OpKind, Operations};
 use crate::state::rejected_batches::RejectedBatches;
 use crate::state::tickets::Tickets;
@@ -50,6 +50,8 @@ enum AppendStep {
     Verify(Producer),
     /// Validation is too expensive for a step.
     Validate(LogJob),
+    /// It is a mirror's request for the end of a standby.
+    ReportEnd,
 }
 
 impl Partition {
@@ -84,11 +86,15 @@ impl Partition {
         let origin = Origin::Client {
             transactional: append.transaction.is_some(),
         };
-        let records = append.records.clone();
-        Some(match replica.log().prepare(now, records, origin) {
-            Ok(Prepared::Ready(ready)) => AppendStep::Append(Ok(ready)),
-            Ok(Prepared::Job(job)) => AppendStep::Validate(job),
-            Err(rejection) => AppendStep::Append(Err(rejection)),
+        let prepared = match append.copy_of {
+            Some(_) => standby::prepare(replica.log(), now, append),
+            None => Some(replica.log().prepare(now, append.records.clone(), origin)),
+        };
+        Some(match prepared {
+            Some(Ok(Prepared::Ready(ready))) => AppendStep::Append(Ok(ready)),
+            Some(Ok(Prepared::Job(job))) => AppendStep::Validate(job),
+            Some(Err(rejection)) => AppendStep::Append(Err(rejection)),
+            None => AppendStep::ReportEnd,
         })
     }
 
@@ -116,6 +122,10 @@ impl Partition {
         if acks(append.acks) == Acks::All && self.may_miss_duplicates(replica.log()) {
             return Err(ErrorCode::NotEnoughReplicas);
         }
+        self.validate_writer(replica.log(), append)?;
+        if append.copy_of.is_some() {
+            return Ok(());
+        }
         let error = rejected.error_for(&append.records, self.id, &self.topic);
         let error = error.filter(|_| !replica.log().has_predecessor(&append.records));
         error.map_or(Ok(()), Err)
@@ -129,6 +139,10 @@ impl Appender<'_> {
             match step {
                 AppendStep::Reject(error) => self.reject_front(slot, error, fx),
                 AppendStep::Append(validated) => self.append_validated(now, slot, validated, fx),
+                AppendStep::ReportEnd => {
+                    let (ticket, _) = self.take_front(slot);
+                    self.append_copies(now, slot, ticket, Ok(None), fx);
+                }
                 // It waits outside the queue, so that other producers continue.
                 AppendStep::Verify(producer) => {
                     let (ticket, append) = self.take_front(slot);
@@ -196,6 +210,9 @@ impl Appender<'_> {
         fx: &mut ShardEffects,
     ) {
         let (ticket, append) = self.take_front(slot);
+        if append.copy_of.is_some() {
+            return self.append_copies(now, slot, ticket, validated.map(Some), fx);
+        }
         let partition = &mut self.partitions[slot];
         let replica = partition.replica().expect("a validated append has a log");
         let begin = append.transaction.as_ref();
@@ -233,6 +250,23 @@ impl Appender<'_> {
         }
     }
 
+    fn append_copies(
+        &mut self,
+        now: Now,
+        slot: u32,
+        ticket: Ticket,
+        validated: Result<Option<Ready>, AppendRejection>,
+        fx: &mut ShardEffects,
+    ) {
+        let appended = validated.and_then(|copies| {
+            (self.partitions).append_copies(now, (slot, ticket), copies, self.tickets, fx)
+        });
+        if let Err(rejection) = appended {
+            let answer = error_response(rejection, Offset(-1));
+            self.tickets.respond(ticket, answer, fx);
+        }
+    }
+
     /// Appends a transaction marker to an open log. The response waits for the high watermark.
     pub fn append_marker(
         &mut self,
@@ -244,11 +278,17 @@ impl Appender<'_> {
     ) {
         let partition = &mut self.partitions[slot];
         let is_current = partition.validate_against_store();
+        let is_taken = is_current.and(partition.takes_marker(end.producer_id));
         let replica = partition
             .replica_mut()
             .expect("an open partition has a log");
-        if let Err(error) = replica.validate_append(Acks::All).and(is_current) {
-            return self.tickets.reject(ticket, error, fx);
+        match replica.validate_append(Acks::All).and(is_taken) {
+            Ok(true) => {}
+            Ok(false) => {
+                partition.verifications.on_ended(end.producer_id);
+                return (self.partitions).skip_marker(now, (slot, ticket), self.tickets, fx);
+            }
+            Err(error) => return self.tickets.reject(ticket, error, fx),
         }
         let start = replica.log().start_offset();
         let appended = match replica.end_transaction(now, end, ticket) {
@@ -358,7 +398,8 @@ impl Appender<'_> {
 
     fn reject_front(&mut self, slot: u32, error: ErrorCode, fx: &mut ShardEffects) {
         let (ticket, _) = self.take_front(slot);
-        self.tickets.reject(ticket, error, fx);
+        let message = self.partitions[slot].explain_rejection(error);
+        (self.tickets).respond(ticket, Answer::error(error, message), fx);
     }
 }
 

@@ -36,6 +36,7 @@ pub(crate) mod read;
 pub(crate) mod remote;
 mod role;
 mod slots_by_id;
+mod standby;
 pub(crate) mod sync;
 mod table;
 pub(crate) mod traffic;
@@ -197,6 +198,8 @@ pub(crate) struct Partition {
     pub is_scrubbed: bool,
     /// Whether it is about to open in another log directory. Appends wait until then.
     pub relocating: bool,
+    /// The earliest time at which a promoted leader aborts copied transactions again.
+    pub next_aborts: Time,
     /// Whether it counts toward [`crate::limits::OPENING`].
     pub opening: bool,
     /// The bytes of cached recent batches, as last counted.
@@ -269,6 +272,7 @@ impl Partition {
             was_removed: false,
             is_scrubbed: false,
             relocating: false,
+            next_aborts: Time::ZERO,
             opening: false,
             cached: 0,
             appended_at: 0,

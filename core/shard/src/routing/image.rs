@@ -297,6 +297,7 @@ impl Shard {
         self.tail_budget.remove(slot, &partition);
         self.timers.set(ShardTimer::Log(slot), None);
         self.timers.set(ShardTimer::Flush(slot), None);
+        self.timers.set(ShardTimer::Aborts(slot), None);
         self.comparisons.end(slot, &mut self.timers);
         self.opener
             .on_freed(slot, &mut partition, &mut self.partitions, &mut self.dirs);

@@ -37,7 +37,10 @@ impl Shard {
         append: Append,
         fx: &mut ShardEffects,
     ) {
-        let batch = SequencedBatch::of(&append.records, append.partition);
+        let batch = match append.copy_of {
+            Some(_) => None,
+            None => SequencedBatch::of(&append.records, append.partition),
+        };
         self.tickets.park_batch(ticket, batch);
         let Some(slot) = self.route_write(now, ticket, append.partition, fx) else {
             return;

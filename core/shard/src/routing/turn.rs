@@ -101,7 +101,7 @@ impl Shard {
     fn on_timer(&mut self, now: Now, timer: ShardTimer, fx: &mut ShardEffects) {
         match timer {
             ShardTimer::Inventory => self.dirs.request_save(SaveScope::Inventory),
-            ShardTimer::Log(slot) | ShardTimer::Comparison(slot) => {
+            ShardTimer::Log(slot) | ShardTimer::Comparison(slot) | ShardTimer::Aborts(slot) => {
                 self.partitions.mark_dirty(slot)
             }
             ShardTimer::Flush(slot) => self.partitions.on_flush_timer(slot),
@@ -203,6 +203,10 @@ impl Shard {
             self.compare(now, slot, fx);
             return self.settle_unavailable(slot, fx);
         }
+        if partition.awaits_aborts() && self.stage == ShardStage::Running {
+            (self.partitions).abort_copies(now, slot, &mut self.timers, fx);
+        }
+        let partition = &mut self.partitions[slot];
         let Some(replica) = partition.replica_mut() else {
             return; // it has no log yet
         };

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use ottla_log::LogConfig;
 use ottla_machine::{CollectBTree, NodeId};
-use ottla_metadata::config::{Layers, StaticConfig, TieringConfig, TopicConfig, flush_on_ack};
+use ottla_metadata::config::{
+    Layers, StaticConfig, TieringConfig, TopicConfig, flush_on_ack, standby_source,
+};
 use ottla_record::Compression;
 use ottla_replica::{Durability, Promise};
 
@@ -52,6 +54,8 @@ pub(crate) struct TopicSettings {
     pub allows_unclean_elections: bool,
     /// `flush.on.ack`, and the node's setting for transactions.
     pub durability: Durability,
+    /// `standby.source`.
+    pub standby_source: Option<Arc<str>>,
     /// `flush.messages`: the number of unflushed offsets that forces a flush.
     pub flush_messages: i64,
     /// `flush.ms`: the age of unflushed data that forces a flush.
@@ -161,6 +165,7 @@ impl TopicSettings {
             min_insync_replicas: unsigned(topic.min_insync_replicas) as usize,
             allows_unclean_elections: layers.is("unclean.leader.election.enable"),
             durability: durability(name, layers, node),
+            standby_source: standby_source(layers.topic).map(Arc::from),
             flush_messages: layers.integer("flush.messages"),
             flush_ms: layers.integer("flush.ms"),
             throttled_leading: throttled("leader.replication.throttled.replicas"),

@@ -24,6 +24,8 @@ pub(crate) struct Tickets {
     /// The number of each claim, and the batch of an idempotent producer.
     waiting: IdMap<Ticket, (u64, Option<SequencedBatch>)>,
     given: u64,
+    /// The responses that replace `Appended` for the tickets that wait on a standby.
+    prepared: IdMap<Ticket, Answer>,
     /// It is here because all responses to batches pass through here.
     pub rejected: RejectedBatches,
 }
@@ -45,6 +47,20 @@ impl Tickets {
         self.waiting.insert(ticket, (self.given, batch));
     }
 
+    /// Sets the response that a waiting ticket gets if its replica releases it without an error.
+    pub fn respond_with(&mut self, ticket: Ticket, answer: Answer) {
+        if self.waiting.get(&ticket).is_some() {
+            self.prepared.insert(ticket, answer);
+        }
+    }
+
+    fn take_prepared(&mut self, ticket: Ticket) -> Option<Answer> {
+        match self.prepared.is_empty() {
+            true => None,
+            false => self.prepared.remove(&ticket),
+        }
+    }
+
     /// Redeems a claim. Returns the ticket if it still waits.
     pub fn take_claimed(&mut self, claim: Claim) -> Option<Ticket> {
         if self.waits(claim) {
@@ -60,6 +76,10 @@ impl Tickets {
     pub fn respond(&mut self, ticket: Ticket, answer: Answer, fx: &mut ShardEffects) {
         let Some((_, batch)) = self.waiting.remove(&ticket) else {
             return;
+        };
+        let answer = match (self.take_prepared(ticket), answer) {
+            (Some(prepared), Answer::Appended(_)) => prepared,
+            (_, answer) => answer,
         };
         if let Some(batch) = batch {
             let error = match &answer {
@@ -123,6 +143,7 @@ impl Tickets {
 
     /// Cancels a ticket. A batch counts as rejected, because its result is not reported here.
     pub fn forget(&mut self, ticket: Ticket) {
+        self.take_prepared(ticket);
         if let Some((_, Some(batch))) = self.waiting.remove(&ticket) {
             self.rejected
                 .on_rejected(batch, ErrorCode::NotLeaderOrFollower);

@@ -44,4 +44,6 @@ pub(crate) enum ShardTimer {
     Repair,
     /// The next check of the replaced replicas' directories.
     Strays,
+    /// A promoted partition checks for copied transactions again.
+    Aborts(u32),
 }

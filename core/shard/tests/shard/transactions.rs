@@ -61,6 +61,7 @@ impl World {
             records,
             acks: -1,
             transaction: Some(claim),
+            copy_of: None,
         };
         self.ask(ShardCommand::Append(ticket, append));
         self.run();

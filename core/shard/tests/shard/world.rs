@@ -514,6 +514,7 @@ impl World {
             pins,
             acks,
             transaction: None,
+            copy_of: None,
         };
         self.ask(ShardCommand::Append(ticket, append));
         ticket

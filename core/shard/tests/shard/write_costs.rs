@@ -72,6 +72,7 @@ impl Load {
                 pins: 0,
                 acks: -1,
                 transaction: None,
+                copy_of: None,
             };
             let command = Event::Command(ShardCommand::Append(ticket, append));
             self.shard.step(self.now, command, &mut self.fx);

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use ottla_client::TopicPartition;
 use ottla_client::admin::{PartitionDescription, TopicDescription};
+use ottla_operations::doctor::STANDBY_LATE_MS;
 use ottla_operations::snapshot::{Offsets, Snapshot, Unsynced};
 use ottla_operations::tiered::RemoteState;
 use ottla_operations::units::duration;
@@ -76,6 +77,7 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
     let replicas = format!("on each of {}", count(replication_factor(topic), "replica"));
     let content = html! {
         @if let Some(reason) = sample.unsynced.get(name) { (unsynced(reason)) }
+        (standby(&sample.snapshot, name))
         dl.stats {
             (stat("Partitions", number(totals.partitions), replication(totals)))
             (stat("Records", or_unknown(totals.records, number), (Tone::Neutral, "from start to end offset")))
@@ -103,6 +105,30 @@ fn unsynced(reason: &Unsynced) -> Markup {
         }
     };
     notice(Tone::Warn, content)
+}
+
+/// What a promotion would lose, if the topic is a standby.
+fn standby(snapshot: &Snapshot, topic: &str) -> Markup {
+    let Some(source) = snapshot.standby_source(topic) else {
+        return html! {};
+    };
+    let ages = snapshot.standby_ages(topic).unwrap_or_default();
+    let is_current = ages
+        .iter()
+        .all(|age| age.is_some_and(|it| it <= STANDBY_LATE_MS));
+    let [records, groups] = ages.map(|age| age.map_or("unknown".to_owned(), duration));
+    let content = html! {
+        "This topic is a standby of " code { (source) } ", and rejects writes until "
+        code { "ottla topic promote" } ". Lag: " (records) ". Age of the group offsets: " (groups) "."
+    };
+    notice(
+        if is_current {
+            Tone::Neutral
+        } else {
+            Tone::Warn
+        },
+        content,
+    )
 }
 
 fn groups(snapshot: &Snapshot, topic: &str) -> Markup {

@@ -10,12 +10,14 @@ mod finding;
 mod groups;
 mod replicas;
 mod settings;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod transactions;
 mod uploads;
 
 pub use finding::{Finding, NotChecked, Reason, Report, Severity};
+pub use standby::STANDBY_LATE_MS;
 
 use crate::snapshot::{Part, Snapshot};
 
@@ -47,6 +49,7 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     replicas::check(later, &mut findings);
     findings.extend(uploads::stalled(later));
     findings.extend(uploads::uncopied(later));
+    standby::check(later, &mut findings);
     transactions::check(earlier, later, &mut findings);
     groups::check(earlier, later, &mut findings);
     findings.extend(cleanup::endangered_state(later));

@@ -3,7 +3,7 @@
 //!
 //! Each transaction on the target writes records together with the mirror's progress. After any
 //! failure, the mirror discards its memory, fences its old producer and loads that progress again,
-//! so it never needs to know whether a commit succeeded.
+//! so it never needs to know whether a commit succeeded. [`standby`] keeps the offsets instead.
 
 mod ahead;
 mod catalog;
@@ -19,6 +19,7 @@ mod resume;
 mod run;
 mod schema_copy;
 mod session;
+pub mod standby;
 mod state;
 mod throttle;
 mod topics;

@@ -115,7 +115,8 @@ async fn find_writers(
             let (id, offset) = (record.topic_partition(), record.offset());
             written = Some(id.topic.to_string());
             let why = format!(
-                "{id} on the target has a record at offset {offset} that this mirror did not write"
+                "{id} on the target has a record at offset {offset} that this mirror did not write \
+                 (a standby topic needs --keep-offsets)"
             );
             Err(Failure::diverged(&id.topic, why))
         };

@@ -29,9 +29,9 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
 /// The first delay after a failed session. It doubles up to the second.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(16));
 /// A cutover or a comparison gives up after this many failures in a row without copying anything.
-const ATTEMPTS: u32 = 6;
+pub(super) const ATTEMPTS: u32 = 6;
 /// Longer than the default transaction timeout, after which the source aborts an open transaction.
-const DRAIN_STALL: Duration = Duration::from_secs(90);
+pub(super) const DRAIN_STALL: Duration = Duration::from_secs(90);
 
 /// The result of a cutover that found the copy to be right.
 #[derive(Clone, Debug, Serialize)]
@@ -47,7 +47,7 @@ pub struct Cutover {
 }
 
 /// Copies from a source to a target. Dropping one of its futures stops it safely.
-pub struct Mirror(Setup);
+pub struct Mirror(pub(super) Setup);
 
 /// What a process remembers from one session to the next.
 #[derive(Default)]
@@ -190,12 +190,16 @@ impl Mirror {
         }
     }
 
-    async fn back_off(&self, failures: u32) -> Result {
+    pub(super) async fn back_off(&self, failures: u32) -> Result {
         let backoff = BACKOFF.0 * (1 << failures.min(10));
         self.0.target.sleep(backoff.min(BACKOFF.1)).await
     }
 
-    async fn check_selection(&self, needs_topics: bool, observer: Observer<'_>) -> Result {
+    pub(super) async fn check_selection(
+        &self,
+        needs_topics: bool,
+        observer: Observer<'_>,
+    ) -> Result {
         let selected = topics::select(&self.0.source, &self.0.options).await?;
         if selected.is_empty() {
             let why = "no topic of the source matches";

@@ -35,8 +35,8 @@ const COPIED_IF_SET: [&str; 8] = [
     "segment.jitter.ms",
     "segment.ms",
 ];
-const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const APPEND_TIME: &str = "LogAppendTime";
+pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub(super) const APPEND_TIME: &str = "LogAppendTime";
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) type Topics = BTreeMap<String, TopicDescription>;

@@ -14,11 +14,14 @@ use ottla_client::admin::*;
 use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Start, TopicPartition};
 use ottla_formats::state_topics::PROTECTION;
 use ottla_machine::CollectBTree;
+use ottla_protocol::standby;
+use ottla_record::copied;
 
 use super::state::{
     Broker, BrokerState, CORRUPTION_REPORT, Group, Offsets, Part, STALL_MS, Snapshot,
 };
 use crate::connection::Probe;
+use crate::mirror::standby::{STATUS_GROUP, read_status};
 use crate::{tiered, units};
 
 /// A timestamp this far ahead of this machine's clock is never reported.
@@ -37,6 +40,7 @@ const TOPIC_CONFIGS: &[&str] = &[
     tiered::RESTORE_SOURCE,
     "retention.bytes",
     "retention.ms",
+    standby::SOURCE,
     "unclean.leader.election.enable",
 ];
 
@@ -235,6 +239,13 @@ impl Snapshot {
             .filter_map(|(id, it)| self.is_up(it.leader?).then_some(id));
         let partitions = led.filter(|id| is_tiered(&id.topic)).collect();
         self.remote = tiered::read(admin, partitions).await;
+        if self
+            .topics
+            .keys()
+            .any(|it| self.standby_source(it).is_some())
+        {
+            self.standby = Some(read_status(admin).await?);
+        }
         Ok(())
     }
 
@@ -242,7 +253,8 @@ impl Snapshot {
         let brokers = self.reachable(Part::Groups);
         self.expect_leaders(Part::Groups, |topic| topic == "__consumer_offsets");
         let listed = self.values(Part::Groups, admin.run(ListBrokerGroups { brokers }).await?);
-        let groups: Vec<_> = listed.into_values().flatten().map(|it| it.group).collect();
+        let mut groups: Vec<_> = listed.into_values().flatten().map(|it| it.group).collect();
+        groups.retain(|it| it != STATUS_GROUP);
         let offsets = admin.run(ListCommittedOffsets {
             groups: groups.clone(),
             require_stable: false,
@@ -299,7 +311,10 @@ impl Snapshot {
         let described = admin.run(DescribePartitionProducers { partitions }).await?;
         self.producers = self.values(Part::Producers, described);
         for producers in self.producers.values_mut() {
-            producers.retain(|it| it.transaction_start_offset.is_some());
+            // A copied transaction has its coordinator in another cluster.
+            producers.retain(|it| {
+                it.transaction_start_offset.is_some() && !copied::is_producer_id(it.producer_id)
+            });
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use ottla_client::admin::{
 };
 use ottla_client::{Error, TopicPartition};
 
+use crate::mirror::standby::Status;
 use crate::tiered::RemoteState;
 
 /// The age from which an uncommitted record is overdue. It is twice the commit interval of Kafka
@@ -80,6 +81,8 @@ pub struct Snapshot {
     pub broker_configs: BTreeMap<i32, Configs>,
     /// The state of the tiered partitions. It belongs to [`Part::Configs`].
     pub remote: BTreeMap<TopicPartition, RemoteState>,
+    /// What mirrors have stored about standby partitions, if there are any and it could be read.
+    pub standby: Option<BTreeMap<TopicPartition, Status>>,
     /// The log directories of each broker.
     pub log_dirs: BTreeMap<i32, Vec<LogDirDescription>>,
     /// The reassignments in progress.
@@ -213,6 +216,29 @@ impl Snapshot {
     pub fn topic_config<T: std::str::FromStr>(&self, topic: &str, name: &str) -> Option<T> {
         let entry = self.topic_configs.get(topic)?.get(name)?;
         entry.value.as_ref()?.parse().ok()
+    }
+
+    /// The source of a standby topic.
+    pub fn standby_source(&self, topic: &str) -> Option<String> {
+        self.topic_config(topic, ottla_protocol::standby::SOURCE)
+    }
+
+    /// The ages of a standby topic's records and group offsets in milliseconds, each by its oldest
+    /// partition. An age is `None` if a partition has never been up to date.
+    pub fn standby_ages(&self, topic: &str) -> Option<[Option<i64>; 2]> {
+        let statuses = self
+            .standby
+            .as_ref()
+            .filter(|_| self.standby_source(topic).is_some())?;
+        let partitions = &self.topics.get(topic)?.partitions;
+        let oldest = |time: fn(&Status) -> Option<i64>| {
+            let ids = partitions
+                .iter()
+                .map(|it| TopicPartition::new(topic, it.partition));
+            let oldest = ids.map(|id| statuses.get(&id).and_then(time)).min()??;
+            Some(self.taken_ms.saturating_sub(oldest).max(0))
+        };
+        Some([oldest(|it| it.synced_ms), oldest(|it| it.groups_ms)])
     }
 
     /// The brokers with `log.flush.on.ack=false`.

@@ -587,6 +587,7 @@ pub(crate) fn script(operations: Vec<Operation>) -> Script {
         applications: Vec::new(),
         security: None,
         store: None,
+        standby: None,
         topology: Topology::default(),
         arm: Arm::Contract,
         horizon: HORIZON,

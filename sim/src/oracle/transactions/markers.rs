@@ -148,6 +148,10 @@ impl Markers {
                 // Kafka has left no coordinator state for its transactions.
                 continue;
             }
+            if ottla_record::copied::is_producer_id(producer) {
+                // Its coordinator knows only the source's partition.
+                continue;
+            }
             if !batch.header.is_control() {
                 self.open.insert((producer, partition));
                 self.check_open(scene, producer, partition)?;

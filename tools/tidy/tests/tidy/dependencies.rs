@@ -41,6 +41,7 @@ const CLIENT: &[(&str, u32)] = &[
     ("core/formats", 1),
     ("core/driver", 2),
     ("core/channel", 2),
+    ("core/standby", 2),
     ("crates/oauth", 2),
     ("crates/settings", 2),
     ("core/client", 3),

@@ -7,7 +7,7 @@ use ottla_coordinator::transaction::{Markers, Partitions};
 use ottla_machine::{CollectBTree, Level, NodeId, Now, plant};
 use ottla_metadata::Image;
 use ottla_protocol::messages::WriteTxnMarkersResponse;
-use ottla_protocol::{ErrorCode, Reader};
+use ottla_protocol::{ErrorCode, Reader, standby};
 use ottla_shard::{CallId, ShardCommand};
 
 use crate::api::transactions::transaction_requests;
@@ -137,6 +137,14 @@ fn on_result(
     let queue = &mut context.calls.markers;
     if error == ErrorCode::None {
         return queue.set_written(key, topic, index);
+    }
+    if error == standby::READ_ONLY {
+        // The leader has no open transaction to end. If this node knows of a promotion, that leader
+        // may be a deposed one, whose successor has accepted the producer's records since.
+        if cluster::is_standby(&context.image, topic) {
+            queue.set_written(key, topic, index);
+        }
+        return;
     }
     let markers = queue.remaining(key);
     if error.is_retriable() || is_deposed(&context.image, markers) {

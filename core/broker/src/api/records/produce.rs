@@ -106,6 +106,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
                         pins,
                         acks: request.acks,
                         transaction: transaction.clone(),
+                        copy_of: None,
                     };
                     let ticket = context.pending.expect(pending);
                     context

@@ -112,10 +112,16 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     for of in &request.transactions {
         let producer = (ProducerId(of.producer_id), of.producer_epoch);
         let permit = guard.transaction_of_broker(&mut context.audit, &of.transactional_id);
+        let mut permit = permit.and_then(|it| it.non_empty().ok_or(ErrorCode::InvalidRequest));
+        // The leader knows of a promotion that this node has yet to apply. Until it has, it would
+        // let a deposed leader skip the transaction's marker.
+        if (of.topics.iter()).any(|it| cluster::is_standby(&context.image, &it.name)) {
+            permit = permit.and(Err(ErrorCode::CoordinatorNotAvailable));
+        }
         add(
             context,
             pending,
-            permit.and_then(|it| it.non_empty().ok_or(ErrorCode::InvalidRequest)),
+            permit,
             &of.topics,
             |id, partitions| match of.verify_only {
                 true => Request::Verify {

@@ -258,7 +258,7 @@ impl RequestContext {
 
     /// Cancels the remaining tickets of a request.
     pub fn forget(&mut self, pending: &PendingRequest<PartResult>, unanswered: Vec<Ticket>) {
-        if pending.call.key == ApiKey::Produce {
+        if matches!(pending.call.key, ApiKey::Produce | ApiKey::AppendStandby) {
             self.connections
                 .abandon(pending.call.reply_to, pending.generation);
         }

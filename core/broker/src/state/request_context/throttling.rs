@@ -94,7 +94,7 @@ impl RequestContext {
     pub fn charge_request(&mut self, call: &ApiCall) {
         if !matches!(
             call.key,
-            ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch
+            ApiKey::Produce | ApiKey::AppendStandby | ApiKey::Fetch | ApiKey::ShareFetch
         ) && let Some((conn, payer)) = self.payer(call)
         {
             let cost = cost::REQUEST_NS + cost::of_fields(call.body.len());

@@ -24,7 +24,7 @@ struct Target {
 
 fn targets() -> Vec<(Target, Case)> {
     let mut all = Vec::new();
-    for key in (0..=i16::from(u8::MAX)).filter_map(ApiKey::from_i16) {
+    for &key in ApiKey::ALL {
         for version in ottla_protocol::versions(key) {
             let listeners = [false, true].into_iter();
             for of_controller in listeners.filter(|it| api::serves(key, version, *it)) {

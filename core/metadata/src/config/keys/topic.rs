@@ -103,6 +103,10 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
         => "Rolls segments up to this much earlier, so that partitions do not all roll together.";
     "segment.ms" Long "604800000" [1..] Medium dynamic
         => "Rolls a new segment at the next write once the active one has reached this age.";
+    "standby.source" String null [filled] Low dynamic internal
+        => "Set by `ottla mirror --keep-offsets`: the cluster id and topic id that this topic is a \
+            standby of. It rejects writes until `ottla topic promote` removes the setting. Kafka \
+            does not have this setting.";
     "unclean.leader.election.enable" Boolean "false" any Medium dynamic
         => "Lets an out-of-sync replica become leader when no in-sync replica is available. This \
             can lose acknowledged records.";

@@ -1,0 +1,52 @@
+//! The bounds and delays of a pump.
+
+/// The fetched bytes that may wait for the target. It covers 500 MB/s over a round trip of 100 ms.
+pub const BUFFERED_BYTES: usize = 64 << 20;
+
+/// The same for one partition, so that a slow one leaves the buffer to the others.
+pub const PARTITION_BUFFERED_BYTES: usize = 16 << 20;
+
+/// The size of a fetch response. A broker has one fetch at a time, so this bounds its rate.
+pub const FETCH_BYTES: usize = 16 << 20;
+
+/// A partition's part of it.
+pub const PARTITION_FETCH_BYTES: usize = 8 << 20;
+
+/// How long the source holds an idle fetch. A partition that becomes ready waits for that one.
+pub const FETCH_WAIT_MS: i32 = 250;
+
+/// The least time between two fetches that reach the end. Smaller ones would mostly cost CPU time.
+pub const FETCH_INTERVAL_MS: i64 = 20;
+
+/// The size from which an append takes no further batch or partition.
+pub const APPEND_BYTES: usize = 4 << 20;
+
+/// The appends in flight to one broker.
+pub const APPENDS: usize = 8;
+
+/// How long the target waits for its followers.
+pub const REPLICATION_TIMEOUT_MS: i32 = 10_000;
+
+/// How long the owner should wait for a response. It exceeds every wait in a broker.
+pub const CALL_TIMEOUT_MS: i64 = 15_000;
+
+/// The first delay after a failure. It doubles up to the second.
+pub const BACKOFF_MS: (i64, i64) = (50, 2000);
+
+/// The age at which metadata is requested again. A lost machine returns no error that would ask.
+pub const METADATA_AGE_MS: i64 = 3000;
+
+/// The least time between two Metadata requests to a cluster.
+pub const METADATA_INTERVAL_MS: i64 = 100;
+
+/// The widest range of empty offsets. Each 2^31 of them take a segment on the target.
+pub const WIDEST_GAP: i64 = 1 << 44;
+
+/// The marks that wait for the target. A further one replaces the newest.
+pub const MARKS: usize = 8;
+
+/// The ends of the source that a partition remembers, to tell the age of what it lacks.
+pub const SOURCE_ENDS: usize = 32;
+
+/// The time for which an unused rate counts.
+pub const BURST_MS: u64 = 1000;

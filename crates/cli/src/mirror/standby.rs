@@ -1,0 +1,120 @@
+//! `ottla mirror --keep-offsets`: the output of [`StandbyMirror`]. `docs/standby.md` is the manual.
+
+use std::path::Path;
+
+use ottla_client::Blocking;
+use ottla_operations::mirror::Mirror;
+use ottla_operations::mirror::standby::{Fate, StandbyMirror};
+use ottla_operations::units::count;
+
+use super::{Arguments, Display, report, show_plan, verify};
+use crate::context::{Cluster, Context};
+use crate::error::{Error, Result};
+use crate::output::{Table, cell};
+
+pub(super) fn run(
+    mirror: Mirror,
+    arguments: &Arguments,
+    clusters @ [source, target]: [&Cluster; 2],
+    cx: &Context,
+) -> Result {
+    let mirror = StandbyMirror::new(mirror);
+    if arguments.dry_run {
+        return show_plan(mirror.plan().wait()?, clusters, cx);
+    }
+    if arguments.verify {
+        return verify(async |observer| mirror.verify(observer).await, clusters, cx);
+    }
+    if let Some(directory) = &arguments.fail_back {
+        return fail_back(&mirror, directory, target, cx);
+    }
+    cx.out.note(format!(
+        "Mirroring from {source} to standby topics on {target}."
+    ));
+    if arguments.cutover {
+        // It changes the topics of an Ottla source.
+        source.check_writable()?;
+        return cut_over(&mirror, cx);
+    }
+    let mut display = Display::new(cx);
+    let failure = cx
+        .interrupt()
+        .until(mirror.run(&mut |event| display.show(event)));
+    failure.map_or(Ok(()), |it| Err(it.into()))
+}
+
+fn cut_over(mirror: &StandbyMirror, cx: &Context) -> Result {
+    let mut display = Display::new(cx);
+    let switch = cx
+        .interrupt()
+        .until(mirror.cut_over(&mut |event| display.show(event)));
+    display.bar.finish_and_clear();
+    let interrupted = || {
+        Error::failed("interrupted: the cutover is incomplete")
+            .hint("The source's topics may reject writes. Run the cutover again.")
+    };
+    let switch = switch.ok_or_else(interrupted)??;
+    cx.out.object(&switch)?;
+    let topics = count(switch.promoted_topics, "topic");
+    cx.out.line(format!("Promoted {topics} on the target."))?;
+    if switch.source_is_standby {
+        cx.out
+            .line("The source is now the standby: run the mirror in the other direction.")?;
+    }
+    report(&switch.cutover, cx)
+}
+
+fn fail_back(mirror: &StandbyMirror, directory: &Path, target: &Cluster, cx: &Context) -> Result {
+    let mut display = Display::new(cx);
+    let results = cx
+        .interrupt()
+        .until(mirror.fail_back(directory, &mut |event| display.show(event)));
+    display.bar.finish_and_clear();
+    let results = results.ok_or_else(|| Error::failed("interrupted: run --fail-back again"))??;
+    let table = Table::of(
+        &results,
+        ["TOPIC", "STATUS", "SAVED-RECORDS", "FILE"],
+        |it| {
+            let status = match it.status {
+                Fate::Standby => "standby",
+                Fate::Diverged => "diverged",
+                Fate::Unchanged => "unchanged",
+            };
+            let file = cell(it.file.as_ref().map(|it| it.display()));
+            [
+                it.topic.clone(),
+                status.into(),
+                it.saved_records.to_string(),
+                file,
+            ]
+        },
+    );
+    cx.out.list(
+        &table,
+        "The target has no writable copy of the selected topics.",
+    )?;
+    let diverged = results.iter().filter(|it| it.status == Fate::Diverged);
+    let diverged = Vec::from_iter(diverged.map(|it| it.topic.as_str()));
+    if !diverged.is_empty() {
+        let command = target
+            .connection
+            .command(["topic", "delete"].iter().chain(&diverged));
+        let why = format!(
+            "{} must be copied again",
+            count(diverged.len(), "diverged topic")
+        );
+        return Err(Error::failed(why).hint(format!(
+            "The files have every record that only the target has. Keep them, run this, and start \
+             the mirror without --fail-back: {command}"
+        )));
+    }
+    cx.out.note(
+        match results.iter().any(|it| it.status == Fate::Unchanged) {
+            true => {
+                "The target cannot be a standby, because it does not run this release of Ottla."
+            }
+            false => "Now start the mirror without --fail-back.",
+        },
+    );
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! `ottla topic promote`: its arguments, and the report of what the standbys have.
+
+use clap::{ArgGroup, Args};
+use ottla_client::Blocking;
+use ottla_operations::mirror::Pattern;
+use ottla_operations::mirror::standby::{Promoted, Standbys};
+use ottla_operations::units::{count, time};
+
+use crate::context::Context;
+use crate::error::{Error, Result};
+use crate::output::{Table, cell};
+
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("selection").required(true).multiple(true).args(["topics", "pattern"])))]
+#[command(after_help = "Examples:
+  ottla topic promote --pattern '.*' -b new:9092 --dry-run
+  ottla topic promote orders invoices -b new:9092
+
+It needs neither the source nor the mirror, and the records that were not copied stay behind. While
+the source runs, `ottla mirror --keep-offsets --cutover` switches without a loss.
+
+LAG is the number of offsets that the mirror last knew to be missing. The source may have taken
+further records after SYNCED. The exit code is 1 if a partition does not accept writes yet.")]
+pub(crate) struct Promote {
+    /// The standby topics
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Also the standby topics whose whole name matches
+    #[arg(long, value_name = "REGEX")]
+    pattern: Vec<Pattern>,
+    /// Show the lag and the open transactions, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// A promotion asks no question, but scripts pass this to every destructive command.
+    #[arg(short, long, hide = true)]
+    yes: bool,
+}
+
+pub(crate) fn run(arguments: &Promote, cx: &Context) -> Result {
+    let cluster = cx.cluster()?;
+    let clients = (cluster.connection.clone(), cluster.admin.clone());
+    let standbys = Standbys::select(clients, &arguments.topics, &arguments.pattern).wait()?;
+    for topic in standbys
+        .writable
+        .iter()
+        .filter(|it| arguments.topics.contains(it))
+    {
+        cx.out.note(format!("Topic {topic} is writable already."));
+    }
+    if standbys.count() == 0 {
+        cx.out.note("No selected topic is a standby.");
+        return Ok(());
+    }
+    let promotion = if arguments.dry_run {
+        standbys.preview().wait()?
+    } else {
+        cx.check_writable()?;
+        let unfinished =
+            |it| Error::from(it).hint("The promotion may be incomplete. Run it again.");
+        standbys.promote().wait().map_err(unfinished)?
+    };
+    let header = [
+        "TOPIC",
+        "PARTITION",
+        "END",
+        "LAG",
+        "SYNCED",
+        "ABORTED-TRANSACTIONS",
+    ];
+    cx.out
+        .table(&Table::of(&promotion.partitions, header, |it| row(it)))?;
+    promotion.warnings.iter().for_each(|it| cx.out.warn(it));
+    let groups_ms = promotion
+        .partitions
+        .iter()
+        .map(|it| it.group_offsets_ms)
+        .min();
+    if let Some(ms) = groups_ms.flatten() {
+        cx.out
+            .line(format!("The group offsets are those of {}.", time(ms)))?;
+    }
+    let topics = count(standbys.count(), "topic");
+    if arguments.dry_run {
+        cx.out
+            .note(format!("Dry run: this would promote {topics}."));
+        return Ok(());
+    }
+    cx.out.line(format!("Promoted {topics}."))?;
+    match promotion.partitions.iter().all(|it| it.writable) {
+        true => Ok(()),
+        false => Err(Error::failed("some partitions do not accept writes yet")
+            .hint("They will once they have a leader and enough replicas. Run `ottla doctor`.")),
+    }
+}
+
+fn row(it: &Promoted) -> [String; 6] {
+    let aborted = it.aborted_transactions.as_ref().map(|all| {
+        let each = all.iter().map(|it| {
+            format!(
+                "producer {} from offset {}",
+                it.producer_id, it.first_offset
+            )
+        });
+        match all.is_empty() {
+            true => "none".to_owned(),
+            false => Vec::from_iter(each).join(", "),
+        }
+    });
+    [
+        it.topic.clone(),
+        it.partition.to_string(),
+        cell(it.end_offset),
+        cell(it.lag),
+        cell(it.synced_ms.map(time)),
+        cell(aborted),
+    ]
+}

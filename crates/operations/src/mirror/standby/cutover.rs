@@ -1,0 +1,328 @@
+//! A planned switch: the standby gets every record and group offset, and is promoted.
+//!
+//! A source that has standby topics is first made a standby of the target. Its leaders then reject
+//! writes, so nothing that they have acknowledged can be missed, and a mirror in the other direction
+//! continues where this one ends. Any other source must have no producers, which is only checked.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use ottla_client::admin::DescribeCluster;
+use ottla_client::{Start, TopicPartition};
+use ottla_machine::{CollectBTree, quoted};
+use ottla_standby::Reached;
+use serde::Serialize;
+
+use super::compare::{self, Subject};
+use super::copy::{Copier, within};
+use super::group_offsets::{self, Groups};
+use super::promotion::Standbys;
+use super::roles;
+use super::status::{self, Status};
+use crate::mirror::clusters::Offsets;
+use crate::mirror::failure::{Failure, Result};
+use crate::mirror::groups::{GroupReport, GroupStatus};
+use crate::mirror::options::Event;
+use crate::mirror::run::{Cutover, DRAIN_STALL};
+use crate::mirror::topics;
+use crate::mirror::verify::Verified;
+use crate::units::{count, now_ms};
+
+/// The offsets at the end of each partition that are compared. Checksums protect all batches on
+/// their way, and the clients are stopped meanwhile.
+const COMPARED_OFFSETS: i64 = 1000;
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The result of a planned switch.
+#[derive(Clone, Debug, Serialize)]
+pub struct Switch {
+    /// The compared records, the groups and the schemas.
+    #[serde(flatten)]
+    pub cutover: Cutover,
+    /// The number of topics that this run has promoted.
+    pub promoted_topics: usize,
+    /// Whether the source's topics are now standbys of the target's.
+    pub source_is_standby: bool,
+}
+
+pub(super) async fn run(copier: &Copier<'_>) -> Result<Switch> {
+    let source = &copier.setup.source;
+    let can_demote = roles::has_standby_topics(source).await?;
+    if can_demote {
+        leave_out_switched(copier, &reversed_sources(copier).await?).await?;
+    }
+    let mut is_demoted = false;
+    let switch = async {
+        catch_up(copier).await?;
+        if can_demote {
+            is_demoted = true;
+            demote(copier, &reversed_sources(copier).await?).await?;
+        }
+        finish(copier, can_demote).await
+    };
+    let result = copier.runner.during(switch).await;
+    result.map_err(|mut failure| {
+        if is_demoted {
+            let undo = "The source's topics now reject writes. Run the cutover again, or promote \
+                        them there to undo it.";
+            let advice = failure.advice.iter().map(String::as_str).chain([undo]);
+            failure.advice = Some(Vec::from_iter(advice).join(" "));
+        }
+        failure
+    })
+}
+
+/// The `standby.source` that makes a topic a standby of the target's, for each topic there.
+async fn reversed_sources(copier: &Copier<'_>) -> Result<BTreeMap<String, String>> {
+    let target = &copier.setup.target;
+    let cluster_id = target.run(DescribeCluster::default()).await?.cluster_id;
+    let mut topics = topics::list(target).await?;
+    topics.retain(|name, _| copier.setup.options.selects_topic(name));
+    let sources = topics
+        .iter()
+        .map(|(name, it)| (name.clone(), roles::source_of(&cluster_id, it)));
+    Ok(sources.collect_btree())
+}
+
+/// Leaves out the topics whose roles an earlier run has switched.
+async fn leave_out_switched(copier: &Copier<'_>, reversed: &BTreeMap<String, String>) -> Result {
+    let [source, target] = copier.setup.sides();
+    let on_target = roles::sources(target, reversed.keys()).await?;
+    for (name, found) in roles::sources(source, reversed.keys()).await? {
+        if found.as_ref() == Some(&reversed[&name]) && on_target.get(&name) == Some(&None) {
+            copier.leave_out(&name);
+        }
+    }
+    Ok(())
+}
+
+/// Waits for a result, for as long as the copy makes progress.
+async fn wait_for<T>(copier: &Copier<'_>, mut check: impl FnMut() -> Option<T>) -> Result<T> {
+    let mut copied = 0;
+    let mut progressed = Instant::now();
+    loop {
+        copier.report()?;
+        if let Some(found) = check() {
+            return Ok(found);
+        }
+        let bytes = copier.runner.read(|pump| pump.totals().bytes);
+        if std::mem::replace(&mut copied, bytes) != bytes {
+            progressed = Instant::now();
+        } else if DRAIN_STALL < progressed.elapsed() {
+            return Err(stalled(copier));
+        }
+        copier.runner.sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn stalled(copier: &Copier<'_>) -> Failure {
+    let why = copier.runner.read(|pump| {
+        let obstacle = pump.partitions().find_map(|(topic, index, it)| {
+            Some(format!(
+                "{}-{index}: {}",
+                topic.name,
+                it.obstacle.as_ref()?.message
+            ))
+        });
+        obstacle.or_else(|| pump.why_marks_wait())
+    });
+    Failure::stop(
+        format!(
+            "cannot copy the source to its end: {}",
+            why.as_deref().unwrap_or("it does not respond")
+        ),
+        "`ottla doctor` finds partitions without a leader, and transactions that hang.",
+    )
+}
+
+/// The groups of the copied topics. Fails if any has members on the source.
+async fn stopped_groups(copier: &Copier<'_>, require_stable: bool) -> Result<Groups> {
+    let topics = copier.topics();
+    let mut groups = copier.read_groups(require_stable).await?;
+    groups.retain(|id| topics.binary_search_by(|it| it.name.cmp(&id.topic)).is_ok());
+    match groups.find_active(&copier.setup.source).await? {
+        Some(group) => Err(Failure::stop(
+            format!("group {} still has members on the source", quoted(&group)),
+            "Stop its consumers or leave it out with --exclude-groups, and run the cutover again.",
+        )),
+        None => Ok(groups),
+    }
+}
+
+/// Does the slow and the fallible parts while the source is still writable.
+async fn catch_up(copier: &Copier<'_>) -> Result {
+    if let Some(schemas) = &copier.setup.schemas {
+        schemas.check().await?;
+    }
+    copier.follow_topics().await?;
+    stopped_groups(copier, false).await?;
+    let since = copier.runner.now();
+    wait_for(copier, || copier.has_synced(since, |_| true).then_some(())).await?;
+    copier.report()?;
+    copier.audit().await
+}
+
+async fn demote(copier: &Copier<'_>, reversed: &BTreeMap<String, String>) -> Result {
+    let source = &copier.setup.source;
+    let mut topics = copier.topics();
+    for topic in &mut topics {
+        let gone = || Failure::retry(format!("topic {} was deleted on the target", topic.name));
+        topic.source = reversed.get(&*topic.name).ok_or_else(gone)?.as_str().into();
+    }
+    let sources = topics
+        .iter()
+        .map(|it| (it.name.to_string(), Some(it.source.to_string())));
+    roles::assign(source, sources).await?;
+    if !topics.is_empty() {
+        let text = format!(
+            "The source now rejects writes to {}.",
+            count(topics.len(), "topic")
+        );
+        copier.show(Event::Note(text));
+    }
+    let located = roles::locate(source, topics, DRAIN_STALL, |it| it.target.is_some()).await?;
+    match located.iter().find(|(_, it)| it.target.is_none()) {
+        Some((id, progress)) => Err(Failure::retry(format!(
+            "source: cannot confirm that {id} takes no more writes: {}",
+            roles::why_stuck(progress)
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Waits until the target has everything that the source has now.
+async fn drain(copier: &Copier<'_>) -> Result<Reached> {
+    let runner = &copier.runner;
+    let mut mark = None;
+    wait_for(copier, || {
+        runner.change(|pump| {
+            let reached = pump.take_reached();
+            if reached.is_none() && !mark.is_some_and(|it| pump.has_mark(it)) {
+                mark = pump.mark(runner.now());
+            }
+            reached
+        })
+    })
+    .await
+}
+
+/// Fails if clients have used the source since it was drained.
+async fn check_unchanged(
+    copier: &Copier<'_>,
+    ends: &Offsets,
+    groups: &Groups,
+    is_demoted: bool,
+) -> Result {
+    let current = copier
+        .setup
+        .source
+        .offsets(ends.keys(), Start::Latest)
+        .await?;
+    if let Some((id, _)) = ends.iter().find(|(id, end)| current[*id] != **end) {
+        return Err(Failure::stop(
+            format!("{id} is still being written on the source"),
+            "Stop its producers, and run the cutover again.",
+        ));
+    }
+    if copier.follow_topics().await? || stopped_groups(copier, is_demoted).await? != *groups {
+        return Err(Failure::stop(
+            "the source's topics or groups changed during the cutover",
+            "Stop the source's clients, and run the cutover again.",
+        ));
+    }
+    Ok(())
+}
+
+async fn verify(copier: &Copier<'_>) -> Result<Verified> {
+    let last = match copier.setup.options.reread {
+        true => i64::MAX,
+        false => COMPARED_OFFSETS,
+    };
+    let mut subjects = compare::Subjects::new();
+    for topic in copier.topics() {
+        let is_compacted = topic.is_compacted;
+        let ids = (0..topic.partitions).map(|index| TopicPartition::new(topic.name.clone(), index));
+        subjects.extend(ids.map(|id| (id, Subject { is_compacted, last })));
+    }
+    let observer = &mut |event| copier.show(event);
+    compare::run(copier.setup, &subjects, observer)
+        .await?
+        .require_equal(observer)
+}
+
+async fn finish(copier: &Copier<'_>, is_demoted: bool) -> Result<Switch> {
+    let [source, target] = copier.setup.sides();
+    let groups = stopped_groups(copier, is_demoted).await?;
+    let reached = drain(copier).await?;
+    let ends = reached
+        .ends
+        .iter()
+        .map(|((topic, index), end)| (TopicPartition::new(topic.clone(), *index), *end));
+    let ends: Offsets = ends.collect_btree();
+    let verified = verify(copier).await?;
+    check_unchanged(copier, &ends, &groups, is_demoted).await?;
+    let groups = within(groups, &reached);
+    let mut statuses = group_offsets::commit(target, &groups.positions).await?;
+    if let Some((group, _)) = statuses.iter().find(|(_, it)| !it.is_success()) {
+        return Err(Failure::stop(
+            format!(
+                "group {} has members on the target, so its offsets cannot be set",
+                quoted(group)
+            ),
+            "Stop its consumers or leave it out with --exclude-groups, and run the cutover again.",
+        ));
+    }
+    let schemas = match &copier.setup.schemas {
+        Some(schemas) => Some(schemas.cut_over(&mut |event| copier.show(event)).await?),
+        None => None,
+    };
+    if is_demoted {
+        let now = Some(now_ms());
+        let status = |source_end| Status {
+            source_end,
+            synced_ms: now,
+            groups_ms: now,
+            checked_ms: now,
+        };
+        let statuses = ends.iter().map(|(id, end)| (id.clone(), status(*end)));
+        status::write(source, &statuses.collect_btree()).await?;
+    }
+    let promoted_topics = promote(copier).await?;
+    // A running mirror may have committed older offsets before it noticed the promotion.
+    group_offsets::commit(target, &groups.positions).await?;
+    statuses.extend(
+        groups
+            .share_groups
+            .into_iter()
+            .map(|it| (it, GroupStatus::ShareGroup)),
+    );
+    let groups = statuses
+        .into_iter()
+        .map(|(group, status)| GroupReport { group, status });
+    Ok(Switch {
+        cutover: Cutover {
+            verified,
+            groups: groups.collect(),
+            schemas,
+        },
+        promoted_topics,
+        source_is_standby: is_demoted,
+    })
+}
+
+async fn promote(copier: &Copier<'_>) -> Result<usize> {
+    let target = &copier.setup.target;
+    let names = Vec::from_iter(copier.topics().iter().map(|it| it.name.to_string()));
+    if names.is_empty() {
+        return Ok(0);
+    }
+    let clients = (target.connection.clone(), target.admin.clone());
+    let promotion = Standbys::select(clients, &names, &[])
+        .await?
+        .promote()
+        .await?;
+    for warning in promotion.warnings {
+        copier.show(Event::Warning(warning));
+    }
+    Ok(names.len())
+}

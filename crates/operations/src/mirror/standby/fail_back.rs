@@ -1,0 +1,252 @@
+//! The way back after a disaster. The former source is the target here, and its topics are writable.
+//!
+//! A topic whose log is a part of its successor's becomes a standby as it is. Any other has to be
+//! copied again, because a broker never truncates committed records. Its own records are saved, and
+//! the operator deletes it: this module deletes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ottla_client::{ErrorCode, Start, TopicPartition};
+use ottla_machine::{CollectBTree, quoted};
+use ottla_standby::{Mode, Progress, Settings, Topic};
+use serde::Serialize;
+
+use super::compare::{self, Subject};
+use super::group_offsets::Groups;
+use super::roles::{self, FAILING_BACK};
+use super::runner::Runner;
+use super::saving;
+use crate::mirror::failure::{Failure, Result};
+use crate::mirror::options::{Event, Observer};
+use crate::mirror::run::DRAIN_STALL;
+use crate::mirror::session::Setup;
+use crate::mirror::topics::{self, Topics};
+
+/// The time in which a write shows that producers use the target.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
+
+/// What has become of a topic of the former source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Fate {
+    /// It is a standby, which the mirror continues.
+    Standby,
+    /// It rejects writes, and has to be deleted so that the mirror copies it again.
+    Diverged,
+    /// It is unchanged, because its cluster has no standby topics.
+    Unchanged,
+}
+
+/// The result for one topic.
+#[derive(Clone, Debug, Serialize)]
+pub struct FailedBack {
+    /// The topic.
+    pub topic: String,
+    /// Its state.
+    pub status: Fate,
+    /// The number of committed records that only the former source has.
+    pub saved_records: u64,
+    /// The file that has them, if there are any.
+    pub file: Option<PathBuf>,
+}
+
+/// A topic in both clusters.
+struct Pair {
+    /// Its partitions are those of the target, and its source has the suffix.
+    topic: Topic,
+    source_partitions: i32,
+}
+
+impl Pair {
+    fn ids(&self) -> impl Iterator<Item = TopicPartition> {
+        (0..self.topic.partitions).map(|index| TopicPartition::new(self.topic.name.clone(), index))
+    }
+}
+
+pub(super) async fn run(
+    setup: &Setup,
+    directory: &Path,
+    observer: Observer<'_>,
+) -> Result<Vec<FailedBack>> {
+    let target = &setup.target;
+    let pairs = select(setup).await?;
+    saving::check_directory(directory)?;
+    check_unused(setup, &pairs).await?;
+    let can_demote = roles::has_standby_topics(target).await?;
+    let mut intact = BTreeSet::new();
+    if can_demote {
+        let fenced = pairs
+            .iter()
+            .map(|it| (it.topic.name.to_string(), Some(it.topic.source.to_string())));
+        roles::assign(target, fenced).await?;
+        observer(Event::Note(
+            "Waiting for open transactions, and comparing the topics.".to_owned(),
+        ));
+        intact = find_intact(setup, &pairs, observer).await?;
+    }
+    let mut results = Vec::new();
+    for pair in &pairs {
+        let topic = pair.topic.name.to_string();
+        let (status, saved) = if intact.contains(&topic) {
+            let source = pair.topic.source.trim_end_matches(FAILING_BACK).to_owned();
+            roles::assign(target, [(topic.clone(), Some(source))]).await?;
+            (Fate::Standby, None)
+        } else {
+            let saved = saving::save(setup, &pair.topic, pair.source_partitions, directory).await?;
+            (
+                if can_demote {
+                    Fate::Diverged
+                } else {
+                    Fate::Unchanged
+                },
+                saved,
+            )
+        };
+        let (file, saved_records) = saved.map_or((None, 0), |(file, count)| (Some(file), count));
+        results.push(FailedBack {
+            topic,
+            status,
+            saved_records,
+            file,
+        });
+    }
+    Ok(results)
+}
+
+/// The selected topics that the target has, but not as a standby.
+async fn select(setup: &Setup) -> Result<Vec<Pair>> {
+    let [source, target] = setup.sides();
+    let selected: Topics = topics::select(source, &setup.options).await?;
+    let existing = topics::list(target).await?;
+    let names = Vec::from_iter(selected.keys().filter(|it| existing.contains_key(*it)));
+    let wanted = ["cleanup.policy", ottla_protocol::standby::SOURCE];
+    let ours = roles::configs(source, names.iter().copied(), &wanted).await?;
+    let mut pairs = Vec::new();
+    for (name, theirs) in roles::configs(target, names.iter().copied(), &wanted).await? {
+        let is_due = theirs
+            .get(wanted[1])
+            .is_none_or(|it| it.ends_with(FAILING_BACK));
+        let Some(ours) = ours.get(&name).filter(|_| is_due) else {
+            continue;
+        };
+        if ours.contains_key(wanted[1]) {
+            return Err(Failure::stop(
+                format!(
+                    "topic {name} is a standby on the source, so no cluster would take its writes"
+                ),
+                "The source of a fail-back is the cluster that was promoted. Swap the addresses.",
+            ));
+        }
+        let compacts = |it: &BTreeMap<String, String>| {
+            it.get(wanted[0]).is_some_and(|it| it.contains("compact"))
+        };
+        let fenced = roles::source_of(&setup.owner.source, &selected[&name]) + FAILING_BACK;
+        let mut topic = roles::pumped(
+            &selected[&name],
+            &fenced,
+            compacts(ours) || compacts(&theirs),
+        );
+        let source_partitions = topic.partitions;
+        topic.partitions = existing[&name].partitions.len() as i32;
+        pairs.push(Pair {
+            topic,
+            source_partitions,
+        });
+    }
+    Ok(pairs)
+}
+
+/// Fails if clients use the target. With swapped addresses, this would stop the promoted cluster.
+async fn check_unused(setup: &Setup, pairs: &[Pair]) -> Result {
+    let target = &setup.target;
+    let ids: BTreeSet<_> = pairs.iter().flat_map(Pair::ids).collect_btree();
+    let advice = "--to must name the cluster that clients have left. Stop any that still use it.";
+    let before = target.offsets(&ids, Start::Latest).await?;
+    let mut groups = Groups::read(target, |it| setup.options.selects_group(it), false).await?;
+    groups.retain(|id| ids.contains(id));
+    if let Some(group) = groups.find_active(target).await? {
+        // A restarted coordinator keeps its former members until their sessions expire.
+        let advice = format!("{advice} Members from before a restart expire within a minute.");
+        return Err(Failure::stop(
+            format!("group {} has members on the target", quoted(&group)),
+            advice,
+        ));
+    }
+    target.sleep(QUIET_PERIOD).await?;
+    let after = target.offsets(&ids, Start::Latest).await?;
+    match ids.iter().find(|id| before[*id] != after[*id]) {
+        Some(id) => Err(Failure::stop(
+            format!("{id} is being written on the target"),
+            advice,
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The topics that the mirror can continue.
+async fn find_intact(
+    setup: &Setup,
+    pairs: &[Pair],
+    observer: Observer<'_>,
+) -> Result<BTreeSet<String>> {
+    let topics = || pairs.iter().map(|it| it.topic.clone());
+    let located = roles::locate(&setup.target, topics(), DRAIN_STALL, |it| {
+        it.target.is_some()
+    })
+    .await?;
+    require(&located, |it| it.target.is_some())?;
+    let fitting = Vec::from_iter(
+        pairs
+            .iter()
+            .filter(|it| it.topic.partitions <= it.source_partitions),
+    );
+    let settings = Settings {
+        mode: Mode::Compare,
+        ..Settings::default()
+    };
+    let runner = Runner::new(setup.sides(), settings)?;
+    runner.change(|pump| fitting.iter().for_each(|it| pump.follow(it.topic.clone())));
+    let is_short = |it: &Progress| {
+        it.obstacle
+            .as_ref()
+            .is_some_and(|it| it.code == Some(ErrorCode::OffsetOutOfRange))
+    };
+    let is_final = |it: &Progress| it.is_verified || it.stop.is_some() || is_short(it);
+    let compared = roles::settle(&runner, DRAIN_STALL, is_final).await;
+    require(&compared, is_final)?;
+    // The last batches can be equal, or gone, although earlier ones differ.
+    let stable = setup.source.stable_offsets(compared.keys()).await?;
+    let is_decided =
+        |id: &TopicPartition| compared[id].target.is_some_and(|it| it.end <= stable[id]);
+    let likely = fitting.into_iter().filter(|it| {
+        it.ids()
+            .all(|id| compared[&id].is_verified && is_decided(&id))
+    });
+    let likely = Vec::from_iter(likely);
+    let subjects = likely.iter().flat_map(|it| {
+        it.ids()
+            .map(|id| (id, Subject::whole(it.topic.is_compacted)))
+    });
+    let differences = compare::run(setup, &subjects.collect_btree(), observer)
+        .await?
+        .differences;
+    let intact = likely
+        .into_iter()
+        .filter(|it| it.ids().all(|id| !differences.contains_key(&id)));
+    Ok(intact.map(|it| it.topic.name.to_string()).collect_btree())
+}
+
+fn require(
+    partitions: &BTreeMap<TopicPartition, Progress>,
+    is_final: impl Fn(&Progress) -> bool,
+) -> Result {
+    match partitions.iter().find(|(_, it)| !is_final(it)) {
+        Some((id, progress)) => Err(Failure::stop(
+            format!("cannot compare {id}: {}", roles::why_stuck(progress)),
+            "The target's topics now reject writes. Run --fail-back again.",
+        )),
+        None => Ok(()),
+    }
+}

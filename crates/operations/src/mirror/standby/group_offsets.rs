@@ -1,0 +1,229 @@
+//! Reads and commits the offsets of groups with their metadata strings, in which Kafka Streams keeps
+//! its stream time. A leader epoch is never copied: each cluster has its own.
+
+use std::collections::BTreeMap;
+
+use ottla_client::admin::{
+    Body, DescribeGroup, DescribeGroups, ListGroups, Operation, Request, Route,
+};
+use ottla_client::{Error, ErrorCode, TopicPartition};
+use ottla_machine::{CollectBTree, quoted};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::{
+    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+};
+
+use crate::mirror::clusters::{CONCURRENT_CALLS, Side};
+use crate::mirror::failure::Result;
+use crate::mirror::groups::GroupStatus;
+
+/// The most offsets in one commit, whose records must fit in a batch of `__consumer_offsets`.
+const OFFSETS_PER_COMMIT: usize = 1000;
+
+/// A group's offset and metadata string in each partition.
+pub(super) type Positions = BTreeMap<TopicPartition, (i64, String)>;
+
+fn check(code: i16, what: impl FnOnce() -> String) -> std::result::Result<(), Error> {
+    match code {
+        0 => Ok(()),
+        _ => Err(Error::kafka(&what(), code, None)),
+    }
+}
+
+/// Reads all offsets of a group.
+pub(super) struct FetchPositions {
+    pub group: String,
+    /// Whether to wait for the transactions that replace one. That needs Kafka 2.5.
+    pub require_stable: bool,
+}
+
+impl Operation for FetchPositions {
+    type Output = Positions;
+
+    fn describe(&self) -> String {
+        format!("read the offsets of group {}", quoted(&self.group))
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        Box::new(OffsetFetchRequest {
+            group_id: self.group.clone().into(),
+            topics: None,
+            require_stable: self.require_stable,
+            groups: Vec::new(),
+        })
+    }
+
+    fn read(&self, body: &Body, output: &mut Positions) -> std::result::Result<(), Error> {
+        let response = body.decode(OffsetFetchResponse::decode)?;
+        // The group was deleted after it was listed.
+        if response.error_code == ErrorCode::GroupIdNotFound.code() {
+            return Ok(());
+        }
+        check(response.error_code, String::new)?;
+        for topic in &response.topics {
+            for it in &topic.partitions {
+                let id = TopicPartition::new(&*topic.name, it.partition_index);
+                check(it.error_code, || id.to_string())?;
+                if 0 <= it.committed_offset {
+                    let metadata = it.metadata.as_deref().unwrap_or_default();
+                    output.insert(id, (it.committed_offset, metadata.to_owned()));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Commits offsets for a group without members.
+#[derive(Clone)]
+struct CommitPositions {
+    group: String,
+    positions: Vec<(TopicPartition, (i64, String))>,
+}
+
+impl Operation for CommitPositions {
+    type Output = ();
+    const WRITES: bool = true;
+
+    fn describe(&self) -> String {
+        format!("commit the offsets of group {}", quoted(&self.group))
+    }
+
+    fn route(&self) -> Route {
+        Route::Group(self.group.clone())
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        let topics = self
+            .positions
+            .chunk_by(|a, b| a.0.topic == b.0.topic)
+            .map(|all| {
+                let partitions =
+                    all.iter()
+                        .map(|(id, (offset, metadata))| OffsetCommitRequestPartition {
+                            partition_index: id.partition,
+                            committed_offset: *offset,
+                            committed_metadata: Some(metadata.clone().into()),
+                            ..OffsetCommitRequestPartition::default()
+                        });
+                OffsetCommitRequestTopic {
+                    name: all[0].0.topic.to_string().into(),
+                    partitions: partitions.collect(),
+                    ..OffsetCommitRequestTopic::default()
+                }
+            });
+        Box::new(OffsetCommitRequest {
+            group_id: self.group.clone().into(),
+            topics: topics.collect(),
+            ..OffsetCommitRequest::default()
+        })
+    }
+
+    fn read(&self, body: &Body, (): &mut ()) -> std::result::Result<(), Error> {
+        let response = body.decode(OffsetCommitResponse::decode)?;
+        for topic in &response.topics {
+            for it in &topic.partitions {
+                check(it.error_code, || {
+                    format!("{}-{}", topic.name, it.partition_index)
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The groups of a cluster at one time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Groups {
+    pub positions: BTreeMap<String, Positions>,
+    pub share_groups: Vec<String>,
+}
+
+impl Groups {
+    pub(super) async fn read(
+        side: &Side,
+        selects: impl Fn(&str) -> bool,
+        require_stable: bool,
+    ) -> Result<Groups> {
+        let mut listed = side.run(ListGroups::default()).await?;
+        listed.retain(|it| selects(&it.group));
+        let shared = listed.extract_if(.., |it| it.group_type == "share");
+        let mut groups = Groups {
+            share_groups: shared.map(|it| it.group).collect(),
+            positions: BTreeMap::new(),
+        };
+        for chunk in listed.chunks(CONCURRENT_CALLS) {
+            let calls = chunk.iter().map(|it| {
+                let group = it.group.clone();
+                side.admin.run(FetchPositions {
+                    group,
+                    require_stable,
+                })
+            });
+            for (listing, call) in chunk.iter().zip(Vec::from_iter(calls)) {
+                let positions = side.check(call.await)?;
+                groups.positions.insert(listing.group.clone(), positions);
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Keeps the offsets in some partitions, and the groups that have any.
+    pub(super) fn retain(&mut self, keep: impl Fn(&TopicPartition) -> bool) {
+        self.positions.retain(|_, positions| {
+            positions.retain(|id, _| keep(id));
+            !positions.is_empty()
+        });
+    }
+
+    /// One of the groups that has members.
+    pub(super) async fn find_active(&self, side: &Side) -> Result<Option<String>> {
+        let groups = self.positions.keys().cloned().collect();
+        let single = |group| DescribeGroup { group };
+        let described = side
+            .for_groups(DescribeGroups { groups }, single, |it| it)
+            .await?;
+        let mut active = described.into_values().filter(|it| !it.members.is_empty());
+        Ok(active.next().map(|it| it.group))
+    }
+}
+
+/// Commits offsets. The coordinator rejects those of a group with members.
+pub(super) async fn commit(
+    side: &Side,
+    groups: &BTreeMap<String, Positions>,
+) -> Result<BTreeMap<String, GroupStatus>> {
+    let mut commits = Vec::new();
+    for (group, positions) in groups {
+        let positions = Vec::from_iter(positions.clone());
+        commits.extend(
+            positions
+                .chunks(OFFSETS_PER_COMMIT)
+                .map(|it| CommitPositions {
+                    group: group.clone(),
+                    positions: it.to_vec(),
+                }),
+        );
+    }
+    let statuses = groups.keys().map(|it| (it.clone(), GroupStatus::Exact));
+    let mut statuses: BTreeMap<_, _> = statuses.collect_btree();
+    for chunk in commits.chunks(CONCURRENT_CALLS) {
+        let calls = Vec::from_iter(chunk.iter().map(|it| side.admin.run(it.clone())));
+        for (commit, call) in chunk.iter().zip(calls) {
+            match call.await {
+                // A share group of the same name returns the second error.
+                Err(error) if error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound) => {
+                    statuses.insert(commit.group.clone(), GroupStatus::ActiveOnTarget);
+                }
+                result => side.check(result)?,
+            }
+        }
+    }
+    Ok(statuses)
+}

@@ -1,0 +1,253 @@
+//! Makes standby topics writable. It calls only their own cluster.
+//!
+//! | Step | Purpose |
+//! |---|---|
+//! | Add a suffix to `standby.source`, and wait for the leaders | No mirror can append, so the report is exact. |
+//! | Read the ends and the open transactions | The report. |
+//! | Remove `standby.source`, and wait for the leaders | They abort those transactions, and accept writes. |
+//!
+//! A partition without a leader delays each wait, but fails none: it does the same when it has one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_client::admin::{DeleteGroupOffsets, DescribePartitionProducers};
+use ottla_client::{Admin, TopicPartition};
+use ottla_machine::CollectBTree;
+use ottla_protocol::standby::WRITABLE;
+use ottla_record::copied;
+use ottla_standby::Progress;
+use serde::Serialize;
+
+use super::roles::{self, PROMOTING};
+use super::status::{STATUS_GROUP, Status, read_status};
+use crate::connection::Connection;
+use crate::mirror::clusters::Side;
+use crate::mirror::failure::{Failure, Result};
+use crate::mirror::options::Pattern;
+use crate::mirror::topics::{self, Topics};
+use crate::units::count;
+
+/// How long a promotion waits for something that only its report needs.
+const REPORT_WAIT: Duration = Duration::from_secs(3);
+/// How long it waits until the partitions accept writes.
+const WRITABLE_WAIT: Duration = Duration::from_secs(15);
+
+/// A transaction that was open in a partition at its promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct AbortedTransaction {
+    /// The producer's id in the cluster that it wrote to.
+    pub producer_id: i64,
+    /// The offset of its first record.
+    pub first_offset: i64,
+}
+
+/// One partition of a promotion. A value is `None` if it could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Promoted {
+    /// The topic.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// The offset after the last copied record.
+    pub end_offset: Option<i64>,
+    /// The offsets that the source had after that, when the mirror last stored its status.
+    pub lag: Option<i64>,
+    /// The partition has every record that the source had committed at this time.
+    pub synced_ms: Option<i64>,
+    /// The source had the groups' offsets at this time.
+    pub group_offsets_ms: Option<i64>,
+    /// The transactions whose outcome was not copied.
+    pub aborted_transactions: Option<Vec<AbortedTransaction>>,
+    /// Whether its leader has confirmed that it accepts writes.
+    pub writable: bool,
+}
+
+/// The result of a promotion, or of its dry run.
+#[derive(Clone, Debug, Default)]
+pub struct Promotion {
+    /// All partitions of the topics.
+    pub partitions: Vec<Promoted>,
+    /// What could not be read or confirmed.
+    pub warnings: Vec<String>,
+}
+
+/// Selected standby topics of a cluster.
+pub struct Standbys {
+    side: Side,
+    topics: Topics,
+    /// The source of each, without the suffix of an interrupted promotion.
+    sources: BTreeMap<String, String>,
+    /// The selected topics that are writable already.
+    pub writable: Vec<String>,
+}
+
+impl Standbys {
+    /// Finds the standbys among the named topics, which must exist, and those that match.
+    pub async fn select(
+        (connection, admin): (Connection, Admin),
+        names: &[String],
+        patterns: &[Pattern],
+    ) -> Result<Standbys> {
+        let role = "cluster";
+        let side = Side {
+            role,
+            connection,
+            admin,
+        };
+        let mut topics = topics::list(&side).await?;
+        if let Some(name) = names.iter().find(|it| !topics.contains_key(*it)) {
+            let advice =
+                "Check the name and this user's ACLs. --pattern selects by regular expression.";
+            return Err(Failure::stop(
+                format!("the cluster has no topic {name}"),
+                advice,
+            ));
+        }
+        topics.retain(|name, _| names.contains(name) || patterns.iter().any(|it| it.matches(name)));
+        if topics.is_empty() {
+            return Err(Failure::stop(
+                "no topic matches",
+                "A pattern has to match the whole name.",
+            ));
+        }
+        let found = roles::sources(&side, topics.keys()).await?;
+        let mut standbys = Standbys {
+            side,
+            topics,
+            sources: BTreeMap::new(),
+            writable: Vec::new(),
+        };
+        for (name, source) in found {
+            match source {
+                Some(it) => {
+                    _ = standbys
+                        .sources
+                        .insert(name, it.trim_end_matches(PROMOTING).to_owned())
+                }
+                None => standbys.writable.push(name),
+            }
+        }
+        Ok(standbys)
+    }
+
+    /// The number of standby topics.
+    pub fn count(&self) -> usize {
+        self.sources.len()
+    }
+
+    async fn locate(
+        &self,
+        suffix: &str,
+        limit: Duration,
+        is_final: fn(&Progress) -> bool,
+    ) -> Result<BTreeMap<TopicPartition, Progress>> {
+        let topics = self.sources.iter().map(|(name, source)| {
+            roles::pumped(&self.topics[name], &format!("{source}{suffix}"), false)
+        });
+        roles::locate(&self.side, topics, limit, is_final).await
+    }
+
+    /// What a promotion would report now. It changes nothing.
+    pub async fn preview(&self) -> Result<Promotion> {
+        self.survey("").await
+    }
+
+    async fn survey(&self, suffix: &str) -> Result<Promotion> {
+        let admin = self.side.admin.with_timeout(REPORT_WAIT);
+        let located = self
+            .locate(suffix, REPORT_WAIT, |it| it.target.is_some())
+            .await?;
+        let mut promotion = Promotion::default();
+        let open = located
+            .iter()
+            .filter(|(_, it)| it.target.is_some_and(|it| it.stable < it.end));
+        let partitions = open.map(|(id, _)| id.clone()).collect();
+        let producers = admin.run(DescribePartitionProducers { partitions });
+        let statuses = read_status(&admin).await.unwrap_or_else(|error| {
+            promotion
+                .warnings
+                .push(format!("the lag is unknown: {error}"));
+            BTreeMap::new()
+        });
+        let (mut producers, errors) = self.side.check(producers.await)?.split();
+        let unknown = errors.values().next();
+        (promotion.warnings)
+            .extend(unknown.map(|it| format!("some open transactions are unknown: {it}")));
+        for (id, progress) in located {
+            let open = producers
+                .remove(&id)
+                .into_iter()
+                .flatten()
+                .filter_map(|it| {
+                    Some(AbortedTransaction {
+                        producer_id: it.producer_id & !copied::producer_id(0),
+                        first_offset: it.transaction_start_offset?,
+                    })
+                });
+            let open = Vec::from_iter(open);
+            let is_known = progress.target.is_some() && !errors.contains_key(&id);
+            let end_offset = progress.target.map(|it| it.end);
+            let status: Option<&Status> = statuses.get(&id);
+            promotion.partitions.push(Promoted {
+                topic: id.topic.to_string(),
+                partition: id.partition,
+                end_offset,
+                lag: status
+                    .zip(end_offset)
+                    .map(|(it, end)| (it.source_end - end).max(0)),
+                synced_ms: status.and_then(|it| it.synced_ms),
+                group_offsets_ms: status.and_then(|it| it.groups_ms),
+                aborted_transactions: is_known.then_some(open),
+                writable: false,
+            });
+        }
+        Ok(promotion)
+    }
+
+    /// Promotes the topics. After a failure, they reject mirrors and clients until it is repeated.
+    pub async fn promote(&self) -> Result<Promotion> {
+        let fenced = self
+            .sources
+            .iter()
+            .map(|(name, it)| (name.clone(), Some(format!("{it}{PROMOTING}"))));
+        roles::assign(&self.side, fenced).await?;
+        let mut promotion = self.survey(PROMOTING).await?;
+        roles::assign(&self.side, self.sources.keys().map(|it| (it.clone(), None))).await?;
+        let is_writable = |it: &Progress| {
+            it.obstacle
+                .as_ref()
+                .is_some_and(|it| it.code == Some(WRITABLE))
+        };
+        let located = self.locate("", WRITABLE_WAIT, is_writable).await?;
+        for (promoted, progress) in promotion.partitions.iter_mut().zip(located.values()) {
+            promoted.writable = is_writable(progress);
+        }
+        let stuck: BTreeMap<_, _> = located
+            .iter()
+            .filter(|(_, it)| !is_writable(it))
+            .collect_btree();
+        if let Some((id, progress)) = stuck.first_key_value() {
+            let (partitions, why) = (count(stuck.len(), "partition"), roles::why_stuck(progress));
+            (promotion.warnings).push(format!(
+                "{partitions} cannot take writes yet, such as {id}: {why}"
+            ));
+        }
+        self.forget_status(located.into_keys().collect(), &mut promotion)
+            .await;
+        Ok(promotion)
+    }
+
+    /// Deletes the status, which would otherwise look like a group that falls behind.
+    async fn forget_status(&self, partitions: Vec<TopicPartition>, promotion: &mut Promotion) {
+        let group = STATUS_GROUP.to_owned();
+        let admin = self.side.admin.with_timeout(REPORT_WAIT);
+        if promotion.partitions.iter().any(|it| it.lag.is_some())
+            && let Err(error) = admin.run(DeleteGroupOffsets { group, partitions }).await
+        {
+            (promotion.warnings).push(format!(
+                "the mirror's status stays until it expires: {error}"
+            ));
+        }
+    }
+}

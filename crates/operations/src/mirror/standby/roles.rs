@@ -1,0 +1,274 @@
+//! Reads and changes whether a topic is writable or a standby, and of which source.
+//!
+//! `standby.source` is `CLUSTER_ID/TOPIC_ID`. A command that must keep mirrors away from a topic
+//! while it works adds a suffix, so that no mirror names the right source.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use ottla_client::admin::{
+    AlterResourceConfigs, Body, DescribeResourceConfigs, Operation, Request, Resource, Route,
+    TopicDescription,
+};
+use ottla_client::{Error, ErrorCode, TopicPartition};
+use ottla_machine::CollectBTree;
+use ottla_protocol::messages::AppendStandbyRequest;
+use ottla_protocol::standby::SOURCE;
+use ottla_protocol::{ApiKey, EncodeError, Uuid, Writer};
+use ottla_standby::{Mode, Progress, Settings, Topic};
+
+use super::runner::Runner;
+use crate::mirror::clusters::Side;
+use crate::mirror::failure::{Failure, Result};
+use crate::mirror::session::Setup;
+use crate::mirror::topics::{self, APPEND_TIME, Action, TIMESTAMP_TYPE, TopicPlan, Topics};
+use crate::shell::quote;
+
+/// The suffix of a topic whose promotion has started.
+pub(super) const PROMOTING: &str = " (promoting)";
+/// The suffix of a former source that may have other records than its successor.
+pub(super) const FAILING_BACK: &str = " (failing back)";
+
+/// The `standby.source` of a copy of this topic.
+pub(super) fn source_of(cluster_id: &str, topic: &TopicDescription) -> String {
+    format!("{cluster_id}/{}", topic.id)
+}
+
+/// The pump's description of a topic that has the same name in both clusters.
+pub(super) fn pumped(topic: &TopicDescription, source: &str, is_compacted: bool) -> Topic {
+    Topic {
+        name: topic.name.as_str().into(),
+        id: topic.id.parse().unwrap_or(Uuid::ZERO),
+        partitions: topic.partitions.len() as i32,
+        is_compacted,
+        standby: topic.name.as_str().into(),
+        source: source.into(),
+    }
+}
+
+/// An AppendStandby request without topics.
+#[derive(Clone)]
+struct Knock;
+
+impl Request for Knock {
+    fn key(&self) -> ApiKey {
+        ApiKey::AppendStandby
+    }
+
+    fn versions(&self) -> RangeInclusive<i16> {
+        0..=0
+    }
+
+    fn encode(&self, w: &mut Writer, version: i16) -> std::result::Result<(), EncodeError> {
+        AppendStandbyRequest::default().encode(w, version)
+    }
+}
+
+impl Operation for Knock {
+    type Output = ();
+
+    fn describe(&self) -> String {
+        "check for standby topics".to_owned()
+    }
+
+    fn route(&self) -> Route {
+        Route::All
+    }
+
+    fn request(&self, _: &[TopicPartition], _: i32) -> Box<dyn Request> {
+        Box::new(Knock)
+    }
+
+    fn read(&self, _: &Body, (): &mut ()) -> std::result::Result<(), Error> {
+        Ok(())
+    }
+}
+
+/// Whether all running brokers of a cluster serve standby topics.
+pub(super) async fn has_standby_topics(side: &Side) -> Result<bool> {
+    match side.admin.run(Knock).await {
+        Err(error) if error.is(ErrorCode::UnsupportedVersion) => Ok(false),
+        result => side.check(result).map(|()| true),
+    }
+}
+
+/// Some configs of each of these topics that exists.
+pub(super) async fn configs<'a>(
+    side: &Side,
+    topics: impl IntoIterator<Item = &'a String>,
+    names: &[&str],
+) -> Result<BTreeMap<String, BTreeMap<String, String>>> {
+    let call = DescribeResourceConfigs {
+        resources: topics.into_iter().cloned().map(Resource::Topic).collect(),
+        names: Some(names.iter().map(|it| it.to_string()).collect()),
+    };
+    let (found, errors) = side.run(call).await?.split();
+    if let Some(error) = errors
+        .values()
+        .find(|it| !it.is(ErrorCode::UnknownTopicOrPartition))
+    {
+        return Err(Failure::of(side.role, error));
+    }
+    let topics = found.into_iter().filter_map(|(resource, entries)| {
+        let Resource::Topic(name) = resource else {
+            return None;
+        };
+        let values = entries
+            .into_iter()
+            .filter_map(|it| Some((it.name, it.value?)));
+        Some((name, values.collect_btree()))
+    });
+    Ok(topics.collect_btree())
+}
+
+/// The source of each of these topics that exists, or `None` if it is writable.
+pub(super) async fn sources<'a>(
+    side: &Side,
+    topics: impl IntoIterator<Item = &'a String>,
+) -> Result<BTreeMap<String, Option<String>>> {
+    let found = configs(side, topics, &[SOURCE]).await?.into_iter();
+    Ok(found
+        .map(|(name, mut it)| (name, it.remove(SOURCE)))
+        .collect_btree())
+}
+
+/// Makes each topic a standby of its source, or writable.
+pub(super) async fn assign(
+    side: &Side,
+    sources: impl IntoIterator<Item = (String, Option<String>)>,
+) -> Result {
+    let changes = sources.into_iter().map(|(topic, source)| {
+        (
+            Resource::Topic(topic),
+            BTreeMap::from([(SOURCE.to_owned(), source)]),
+        )
+    });
+    let call = AlterResourceConfigs {
+        changes: changes.collect_btree(),
+        validate_only: false,
+    };
+    side.all(call).await.map(drop)
+}
+
+/// Asks the leaders of some topics for their offsets as a standby, until `is_final` holds for each
+/// partition or `limit` has passed. A leader that responds has applied the config, and has committed
+/// everything that it accepted before.
+pub(super) async fn locate(
+    side: &Side,
+    topics: impl IntoIterator<Item = Topic>,
+    limit: Duration,
+    is_final: fn(&Progress) -> bool,
+) -> Result<BTreeMap<TopicPartition, Progress>> {
+    let settings = Settings {
+        mode: Mode::Locate,
+        ..Settings::default()
+    };
+    let runner = Runner::new([side, side], settings)?;
+    runner.change(|pump| topics.into_iter().for_each(|it| pump.follow(it)));
+    Ok(settle(&runner, limit, is_final).await)
+}
+
+/// Runs a pump until `is_final` holds for each partition or `limit` has passed.
+pub(super) async fn settle(
+    runner: &Runner,
+    limit: Duration,
+    is_final: impl Fn(&Progress) -> bool,
+) -> BTreeMap<TopicPartition, Progress> {
+    let are_final = || runner.read(|it| it.partitions().all(|(.., it)| is_final(it)));
+    runner
+        .during(runner.until(limit, || are_final().then_some(())))
+        .await;
+    runner.read(|pump| {
+        let all = pump.partitions();
+        all.map(|(topic, index, it)| (TopicPartition::new(topic.name.clone(), index), it.clone()))
+            .collect_btree()
+    })
+}
+
+/// The reason why a partition has not got any further.
+pub(super) fn why_stuck(progress: &Progress) -> &str {
+    let obstacle = progress.obstacle.as_ref();
+    obstacle.map_or("its leader does not respond", |it| &it.message)
+}
+
+/// Compares source topics with the target, where each must be missing or their standby. It changes
+/// nothing. Each plan has the `standby.source` in its configs.
+pub(super) async fn plan(setup: &Setup, topics: &Topics) -> Result<Vec<TopicPlan>> {
+    let mut plans = topics::plan(setup.sides(), topics, &setup.options).await?;
+    let existing = plans.iter().filter(|it| it.action != Action::Create);
+    let mut sources = sources(&setup.target, existing.map(|it| &it.topic)).await?;
+    for plan in &mut plans {
+        let wanted = source_of(&setup.owner.source, &topics[&plan.topic]);
+        let source = match (plan.action, sources.remove(&plan.topic)) {
+            (Action::Create, _) => wanted,
+            (_, Some(found)) => check_source(setup, &plan.topic, found, &wanted)?,
+            (_, None) => {
+                let why = format!("topic {} was just deleted on the target", plan.topic);
+                return Err(Failure::retry(why));
+            }
+        };
+        plan.configs.insert(SOURCE.to_owned(), source);
+        // Copies keep their timestamps, so the topic can have the source's setting from the start.
+        if plan.wants_append_time && plan.action == Action::Create {
+            (plan.configs).insert(TIMESTAMP_TYPE.to_owned(), APPEND_TIME.to_owned());
+        }
+        if plan.partitions < plan.target_partitions {
+            plan.warnings.push(format!(
+                "topic {} has more partitions on the target, where keys would move after a promotion",
+                plan.topic
+            ));
+        }
+    }
+    Ok(plans)
+}
+
+/// Returns the source that a topic has on the target, if that is the wanted one.
+fn check_source(setup: &Setup, topic: &str, found: Option<String>, wanted: &str) -> Result<String> {
+    let cluster = format!("{}/", setup.owner.source);
+    let Some(found) = found else {
+        return Err(Failure::stop(
+            format!("topic {topic} is writable on the target, and not a standby"),
+            "If clients have moved there, leave it out, or swap the clusters. If they have left it \
+             after a disaster, or it was created in advance, run this with --fail-back DIRECTORY.",
+        ));
+    };
+    // The source had no topic ids when the standby was created.
+    if found == wanted || found == format!("{cluster}{}", Uuid::ZERO) {
+        return Ok(found);
+    }
+    let (why, advice) = if found.ends_with(PROMOTING) {
+        let command = setup.target.connection.command(["topic", "promote", topic]);
+        (
+            "is being promoted on the target".to_owned(),
+            format!("To finish that, run: {command}"),
+        )
+    } else if found.ends_with(FAILING_BACK) {
+        let advice = "Run --fail-back again, and follow its advice.";
+        (
+            "has not finished its fail-back on the target".to_owned(),
+            advice.to_owned(),
+        )
+    } else if found.starts_with(&cluster) {
+        (
+            "was recreated on the source".to_owned(),
+            recopy_advice(setup, topic),
+        )
+    } else {
+        let advice = "Leave it out, or check the address of the source.";
+        (
+            format!("is a standby of {} on the target", quote(&found)),
+            advice.to_owned(),
+        )
+    };
+    Err(Failure::stop(format!("topic {topic} {why}"), advice))
+}
+
+/// What to do about a standby that cannot continue.
+pub(super) fn recopy_advice(setup: &Setup, topic: &str) -> String {
+    let command = setup.target.connection.command(["topic", "delete", topic]);
+    format!(
+        "The standby is unchanged, and can be read or promoted. If it has no records that you \
+         need, delete it, and the mirror copies the topic again: {command}"
+    )
+}
