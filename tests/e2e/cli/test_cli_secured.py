@@ -69,3 +69,29 @@ def test_mirror(own: Callable[..., Any], authority: Authority, tmp_path: Path) -
     allow([target], "bob", Resource.GROUP, "billing", "READ")
     assert "Verified 3 records" in alice(*command)
     assert new("consume", "orders", "--group", "billing", "--until", "end") == "b\nc\n"
+
+
+def test_standby(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:
+    source, target = (secure(own(name), authority).start() for name in ("source", "target"))
+    old, new = (cli_of("admin", node, authority, tmp_path) for node in (source, target))
+    old("produce", "orders", stdin="a\nb\nc\n")
+    old("consume", "orders", "--group", "billing", "--count", 1)
+    alice, bob = cli_of("alice", source, authority, tmp_path), cli_of("bob", target, authority, tmp_path)
+    command = ["mirror", "orders", "--keep-offsets", "--to", target.address, "--to-command-config", sasl_login(authority, "bob").java(tmp_path)]
+    allow([source], "alice", Resource.TOPIC, "orders", "READ DESCRIBE_CONFIGS")
+    allow([source], "alice", Resource.GROUP, "billing", "DESCRIBE")
+    allow([target], "bob", Resource.TOPIC, "orders", "CREATE ALTER READ WRITE DESCRIBE_CONFIGS")
+    for group in ("billing", "__ottla_standby"):
+        allow([target], "bob", Resource.GROUP, group, "READ")
+    assert "Write on the cluster" in alice.error(*command)
+    assert new("consume", "orders", "--until", "end") == ""
+    allow([target], "bob", Resource.CLUSTER, "kafka-cluster", "WRITE")
+    with alice.start(*command) as mirror:
+        try:
+            eventually(lambda: new.json("topic", "promote", "orders", "--dry-run")[0]["group_offsets_ms"])
+        finally:
+            mirror.kill()
+    assert "AUTHORIZATION_FAILED" in bob.error("topic", "promote", "orders")
+    allow([target], "bob", Resource.TOPIC, "orders", "ALTER_CONFIGS")
+    assert "Promoted 1 topic" in bob("topic", "promote", "orders")
+    assert new("consume", "orders", "--group", "billing", "--until", "end") == "b\nc\n"

@@ -6,7 +6,7 @@ from .. import builds, options
 from ..commands import run
 from ..e2e import COMMAND_REFERENCE, E2E, HARNESS, NODE, check_command_reference, count_api_versions, folder_stage, pytest, slow_pytest
 from ..paths import TESTS
-from ..prerequisites import chart_tools, deployment_tools, kafka_jars, node_modules, podman, programs, python_environment, seaweedfs, testcontainers
+from ..prerequisites import chart_tools, deployment_tools, flink_jars, kafka_jars, node_modules, podman, programs, python_environment, seaweedfs, testcontainers
 from ..stage import stage
 
 COORDINATORS = ("core/coordinator/src/*", "core/replicated/src/*", "core/share/src/*")
@@ -201,6 +201,7 @@ def slow_tools() -> None:
     programs("openssl")
     third_party_clients()
     kafka_jars("2.4.1")
+    flink_jars()
     builds.python_package()
     slow_pytest("cli", "--dist=loadfile")
     slow_pytest("schemas", "--dist=loadfile")

@@ -1,0 +1,169 @@
+"""What the tests of standby topics share: the two clusters, their logs, and an exactly-once pipeline."""
+
+import random
+import struct
+import subprocess
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+from confluent_kafka import OFFSET_STORED, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+from stored_records import SECONDS, committed, read_to_end
+from test_cli_mirror import Pair, eventually
+
+COPIED = 1 << 62
+CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+
+
+class StandbyPair(Pair):
+    """Mirrors a topic, and its sibling with the suffix `-new`, to standby topics."""
+
+    def __init__(self, home: Path, source: Any, target: Any, topic: str) -> None:
+        home.mkdir(exist_ok=True)
+        super().__init__(home, source, target, topic)
+        self.command = ["mirror", "--pattern", f"{topic}(-new)?", "--to", target.address, "--keep-offsets"]
+
+    def create(self, partitions: int = 1, configs: dict[str, str] | None = None, suffix: str = "") -> None:
+        """Uses librdkafka, because only the mirror supports the oldest sources."""
+        admin, name = AdminClient({"bootstrap.servers": self.source.address}), self.topic + suffix
+        admin.create_topics([NewTopic(name, partitions, 1, config=configs or {})])[name].result(SECONDS)
+
+    def await_copy(self, mirror: subprocess.Popen[bytes], topic: str | None = None) -> None:
+        """Waits until the standby ends where the source does."""
+        name = topic or self.topic
+
+        def is_copied() -> bool:
+            assert mirror.poll() is None, self.logs[mirror].read_text()
+            return ends(self.target, name) == ends(self.source, name)
+        eventually(is_copied, f"the copy of {name}")
+
+    def copy(self, *flags: object) -> None:
+        """Runs a mirror until it has copied everything."""
+        mirror = self.start(*flags)
+        self.await_copy(mirror)
+        mirror.terminate()
+        assert mirror.wait(SECONDS) == 0
+
+    def promote(self, *flags: object) -> list[dict[str, Any]]:
+        return self.new.json("topic", "promote", "--pattern", f"{self.topic}(-new)?", *flags)
+
+    def check_equal(self) -> None:
+        expected = placed(self.source, self.topic)
+        assert any(expected.values()) and placed(self.target, self.topic) == expected
+
+
+def ends(broker: Any, topic: str) -> dict[int, int] | None:
+    """The high watermark of each partition, if all are known."""
+    consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "unused", "isolation.level": "read_uncommitted", "log_level": 0})
+    try:
+        described = consumer.list_topics(timeout=SECONDS).topics.get(topic)
+        return described and {it: consumer.get_watermark_offsets(TopicPartition(topic, it), 5)[1] for it in described.partitions}
+    except KafkaException as error:
+        assert error.args[0].code() in (KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.LEADER_NOT_AVAILABLE, KafkaError.UNKNOWN_TOPIC_OR_PART,
+                                        KafkaError._UNKNOWN_PARTITION, KafkaError._TIMED_OUT, KafkaError._TRANSPORT)
+        return None
+    finally:
+        consumer.close()
+
+
+def placed(broker: Any, topic: str) -> dict[int, list[tuple[Any, ...]]]:
+    """The committed records of each partition, each with its offset first and its value second."""
+    messages, unfinished = read_to_end({"bootstrap.servers": broker.address, "fetch.wait.max.ms": 10, "check.crcs": True}, topic)
+    assert not unfinished, f"partitions {unfinished} of {topic} do not end"
+    return {index: [(it.offset(), it.value(), it.key(), it.headers(), it.timestamp()) for it in some] for index, some in messages.items()}
+
+
+def values(broker: Any, topic: str) -> list[bytes]:
+    return [record[1] for _, records in sorted(placed(broker, topic).items()) for record in records]
+
+
+def raw_batches(broker: Any, topic: str, partition: int) -> list[tuple[int, bytes, int, bytes]]:
+    """The base offset and the producer id of each batch with records, and all bytes that a copy must keep."""
+    with broker.connect() as raw:
+        blob = bytes(raw.fetch(topic, raw.list_offset(topic, -2, partition, version=5).offset, partition=partition).records)
+    found = []
+    while blob:
+        base, size = struct.unpack_from(">qi", blob)
+        if blob[57:61] != bytes(4):
+            found.append((base, blob[21:43], struct.unpack_from(">q", blob, 43)[0], blob[51:12 + size]))
+        blob = blob[12 + size:]
+    return found
+
+
+def check_batches(pair: StandbyPair, partition: int) -> None:
+    """The standby has the source's batches, with the same compressed bytes."""
+    expected = [(base, head, producer | COPIED, rest) for base, head, producer, rest in raw_batches(pair.source, pair.topic, partition)]
+    assert expected and raw_batches(pair.target, pair.topic, partition) == expected
+
+
+def write_codecs(pair: StandbyPair) -> None:
+    for codec in CODECS:
+        producer = Producer({"bootstrap.servers": pair.source.address, "compression.type": codec, "enable.idempotence": codec != "none"})
+        for number in range(40):
+            producer.produce(pair.topic, f"{codec} {number} ".encode() * 20, partition=number % 2)
+        assert producer.flush(SECONDS) == 0
+
+
+def transactional(broker: Any, name: str) -> Producer:
+    producer = Producer({"bootstrap.servers": broker.address, "transactional.id": name, "linger.ms": 0, "retry.backoff.ms": 5, "log_level": 0})
+    producer.init_transactions(SECONDS)
+    return producer
+
+
+def run_pipeline(broker: Any, topic: str, is_done: Callable[[dict[int, int]], bool], feeds: bool = False) -> None:
+    """Copies a topic to its sibling exactly once, from the offsets of the group with its name. `is_done` gets the positions."""
+    settings = {"bootstrap.servers": broker.address, "log_level": 0}
+    consumer = Consumer({**settings, "group.id": topic, "enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10})
+    producer, feeder = transactional(broker, topic), Producer({**settings, "enable.idempotence": True})
+    for client in (producer, feeder):
+        client.list_topics(timeout=SECONDS)
+    positions, fed = {0: 0, 1: 0} | committed(broker, topic, topic), 0
+    try:
+        consumer.assign([TopicPartition(topic, index, OFFSET_STORED) for index in positions])
+        while not is_done(positions):
+            if feeds:
+                for fed in range(fed + 1, fed + 5):  # noqa: B020
+                    feeder.produce(topic, b"%d" % fed, partition=fed % 2)
+                feeder.flush(SECONDS)
+            if not (messages := consumer.consume(50, 0.02)):
+                continue
+            producer.begin_transaction()
+            for it in messages:
+                assert it.error() is None
+                # Large outputs make the copy of the output lag behind that of the input.
+                producer.produce(f"{topic}-new", it.value(), random.randbytes(2000), partition=int(it.value()) // 2 % 2)
+                positions[it.partition()] = it.offset() + 1
+            offsets = [TopicPartition(topic, index, offset) for index, offset in positions.items()]
+            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), SECONDS)
+            producer.commit_transaction(SECONDS)
+    finally:
+        consumer.close()
+
+
+def survive_disaster(pair: StandbyPair, seed: int) -> None:
+    """Cuts off the source at a random moment under a pipeline, which then resumes on the promoted topics."""
+    rng, topic, stop = random.Random(seed), pair.topic, Event()
+    for suffix in ("", "-new"):
+        pair.create(2, suffix=suffix)
+    mirror = pair.start(*rng.choice([[], ["--throttle", "100kB"]]))
+    with ThreadPoolExecutor(1) as pool:
+        pipeline = pool.submit(run_pipeline, pair.source, topic, lambda _: stop.is_set(), feeds=True)
+        try:
+            eventually(lambda: pipeline.done() or ends(pair.target, topic) and committed(pair.target, topic, topic), "group offsets")
+            time.sleep(rng.uniform(0, 1.2))  # the moment of the disaster, within a round of the group offsets
+            assert mirror.poll() is None
+            mirror.kill()
+        finally:
+            stop.set()
+        pipeline.result()
+    assert all(it["writable"] for it in pair.promote())
+    resumed, inputs = committed(pair.target, topic, topic), ends(pair.target, topic)
+    assert any(resumed.values())
+    run_pipeline(pair.target, topic, lambda positions: positions == inputs)
+    wanted, outputs = set(values(pair.target, topic)), values(pair.target, f"{topic}-new")
+    assert wanted <= set(outputs), f"the pipeline has skipped {sorted(map(int, wanted - set(outputs)))}"
+    print(f"{len(wanted)} inputs, resumed at {resumed}, {len(outputs) - len(set(outputs))} repeated")

@@ -1,0 +1,257 @@
+"""`ottla mirror --keep-offsets` between two real clusters, checked with librdkafka and raw requests."""
+
+import random
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from launcher import Cluster
+from standbys import StandbyPair, check_batches, ends, placed, transactional, values, write_codecs
+from stored_records import SECONDS, commit, committed
+from test_cli_doctor import find, problems
+from test_cli_mirror import SETTINGS as MIRROR_SETTINGS
+from test_cli_mirror import compact, eventually, write_transactions
+from test_cli_mirror_cutover import METRICS, back_up, restore, scrape
+from test_console import CONSOLE, Browser
+
+pytestmark = pytest.mark.ottla_only
+
+SETTINGS = {**MIRROR_SETTINGS, "log.cleaner.backoff.ms": "50"}
+COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
+
+
+@pytest.fixture(scope="module")
+def target(shared: Callable[..., Any]) -> Any:
+    return shared("target", settings={**SETTINGS, "log.cleaner.enable": "false"}, arguments=CONSOLE).start()
+
+
+@pytest.fixture
+def pair(tmp_path: Path, broker: Any, target: Any, name: str) -> Iterator[StandbyPair]:
+    made = StandbyPair(tmp_path, broker, target, name)
+    yield made
+    made.close()
+
+
+def test_batches_and_transactions_keep_their_offsets(pair: StandbyPair) -> None:
+    pair.create(2, {"retention.ms": "-1", "message.timestamp.type": "LogAppendTime"})
+    write_transactions(pair, 6)
+    [plan] = pair.old.json(*pair.command, "--dry-run")
+    assert (plan["action"], plan["lag"]) == ("create", 36) and ends(pair.target, pair.topic) is None
+    mirror = pair.start()
+    write_codecs(pair)
+    pair.await_copy(mirror)
+    pair.check_equal()
+    check_batches(pair, 0)
+    assert "Verified 216 records" in pair.verify()
+    pair.old("topic", "alter", pair.topic, "-p", 3, "--yes")
+    pair.old("produce", pair.topic, "-p", 2, "-v", "new partition")
+    pair.old("produce", f"{pair.topic}-new", "-v", "new topic")
+    pair.await_copy(mirror, f"{pair.topic}-new")
+    pair.await_copy(mirror)
+    pair.check_equal()
+
+
+@pytest.mark.parametrize("start", [3, 7, 10])
+def test_trimmed_start_carries_over(pair: StandbyPair, start: int) -> None:
+    """The start is inside a batch, between two, or at the end."""
+    for count in (7, 3):
+        pair.old("produce", pair.topic, "-X", "linger.ms=500", stdin="v\n" * count)
+    pair.old("topic", "trim", pair.topic, "--before", start, "--yes")
+    mirror = pair.start()
+    pair.await_copy(mirror)
+    pair.old("produce", pair.topic, "-v", "last")
+    pair.await_copy(mirror)
+    with pair.target.connect() as raw:
+        eventually(lambda: raw.list_offset(pair.topic, -2).offset == start, "the start")
+    pair.check_equal()
+    assert f"Verified {11 - start} record" in pair.verify()
+
+
+def test_compaction_gaps_carry_over(pair: StandbyPair) -> None:
+    pair.create(1, COMPACTED)
+    for number in range(3):
+        pair.old("produce", pair.topic, "-k", "same", "-v", number)
+    compact(pair, "".join(f"{number}=v\nsame={number}\n" for number in range(500)), 501)
+    pair.copy()
+    kept = [[it for it in placed(side, pair.topic)[0] if it[2] != b"roll"] for side in (pair.source, pair.target)]
+    assert kept[0] == kept[1] and [it[0] for it in kept[0][:2]] == [3, 5]
+    assert "Verified" in pair.verify()
+
+
+def test_standby_rejects_writes_and_names_the_way_out(pair: StandbyPair) -> None:
+    pair.old("produce", pair.topic, "-v", "a")
+    pair.copy()
+    assert "ottla topic promote" in pair.new.error("produce", pair.topic, "-v", "local")
+    producer = transactional(pair.target, pair.topic)
+    producer.begin_transaction()
+    producer.produce(pair.topic, b"local")
+    with pytest.raises(KafkaException) as failure:
+        producer.commit_transaction(SECONDS)
+    assert failure.value.args[0].code() == KafkaError.POLICY_VIOLATION
+    producer.abort_transaction(SECONDS)
+    # This transaction starts only after the markers of the aborted one.
+    producer.begin_transaction()
+    producer.produce(f"{pair.topic}-local", b"local")
+    producer.commit_transaction(SECONDS)
+    assert ends(pair.target, pair.topic) == {0: 1}
+    pair.old("produce", pair.topic, "-v", "b")
+    pair.copy()
+    pair.check_equal()
+
+
+def test_kills_and_a_second_mirror_duplicate_nothing(pair: StandbyPair, own: Callable[..., Any]) -> None:
+    pair.source = own(settings=SETTINGS).start()
+    pair.old.env["OTTLA_BOOTSTRAP"] = pair.source.address
+    pair.create(3)
+    producer = Producer({"bootstrap.servers": pair.source.address, "enable.idempotence": True, "reconnect.backoff.max.ms": 100, "log_level": 0})
+    rng, sent = random.Random(1), 0
+    mirrors = [pair.start(), pair.start()]
+
+    def load(batches: int) -> None:
+        nonlocal sent
+        for _ in range(batches):
+            for number in range(sent, sent + 90):
+                producer.produce(pair.topic, b"%d" % number, partition=number % 3)
+            sent += 90
+            assert producer.flush(SECONDS) == 0
+
+    load(1)
+    pair.await_copy(mirrors[0])
+    for victim in ("mirror", "target", "source", "mirror"):
+        load(rng.randrange(1, 20))
+        if victim == "mirror":
+            mirrors.pop(0).kill()
+            mirrors.append(pair.start())
+        else:
+            getattr(pair, victim).kill().start()
+        load(5)
+        pair.await_copy(mirrors[0])
+    assert [it.poll() for it in mirrors] == [None, None]
+    pair.check_equal()
+    assert len(values(pair.target, pair.topic)) == sent
+
+
+@pytest.mark.nightly
+def test_leader_changes_in_both_clusters(tmp_path: Path) -> None:
+    settings = {**SETTINGS, "default.replication.factor": "3", "min.insync.replicas": "2"}
+    source, target = clusters = [Cluster.static(tmp_path / name, settings=settings) for name in ("source", "target")]
+    pair = StandbyPair(tmp_path, source, target, "orders")
+    try:
+        for cluster in clusters:
+            cluster.start()
+        source.create_topic("orders", 3, 3)
+        producer, mirror = Producer({**source.servers, "enable.idempotence": True}), pair.start()
+        for step, victim in enumerate([None, source.nodes[1], target.nodes[2]]):
+            for number in range(step * 3000, (step + 1) * 3000):
+                producer.produce("orders", b"%d" % number, partition=number % 3)
+            if victim:
+                victim.kill()
+            assert producer.flush(SECONDS) == 0
+            pair.await_copy(mirror)
+        pair.check_equal()
+        assert len(values(target, "orders")) == 9000
+    finally:
+        pair.close()
+        for cluster in clusters:
+            cluster.kill()
+
+
+def test_group_offsets_wait_for_the_data_of_all_topics(pair: StandbyPair) -> None:
+    topic = group = pair.topic
+    output = f"{topic}-new"
+    pair.old("produce", topic, stdin="a\nb\nc\nd\n")
+    pair.create(suffix="-new")
+    consumer = Consumer({"bootstrap.servers": pair.source.address, "group.id": group})
+    consumer.commit(offsets=[TopicPartition(topic, 0, 1, "stream time")], asynchronous=False)
+    consumer.close()
+    mirror = pair.start(*METRICS)
+    pair.await_copy(mirror)
+    eventually(lambda: committed(pair.target, group, topic) == {0: 1}, "the group's offset")
+    consumer = Consumer({"bootstrap.servers": pair.target.address, "group.id": group})
+    assert consumer.committed([TopicPartition(topic, 0)], SECONDS)[0].metadata == "stream time"
+    consumer.close()
+
+    producer = transactional(pair.source, topic)
+    producer.begin_transaction()
+    producer.produce(output, b"undecided")
+    producer.flush(SECONDS)
+    commit(pair.source, group, topic, {0: 3})
+    age = lambda: scrape(pair.logs[mirror].read_text())["ottla_mirror_group_offsets_age_seconds"]  # noqa: E731
+    eventually(lambda: age() > 4, "several rounds")
+    assert committed(pair.target, group, topic) == {0: 1} and ends(pair.target, output) == {0: 1}
+    assert scrape(pair.logs[mirror].read_text())["ottla_mirror_lag_seconds"] < age()
+    producer.commit_transaction(SECONDS)
+    eventually(lambda: committed(pair.target, group, topic) == {0: 3}, "the later offset")
+    commit(pair.source, group, topic, {0: 99})
+    eventually(lambda: committed(pair.target, group, topic) == {0: 4}, "an offset that is limited to the end")
+
+
+def test_doctor_and_console_show_the_risk(own: Callable[..., Any], broker: Any, tmp_path: Path, name: str) -> None:
+    target = own(settings=SETTINGS, arguments=CONSOLE).start()
+    pair = StandbyPair(tmp_path, broker, target, name)
+    pair.new("topic", "create", "forgotten", "-c", "standby.source=a/b")
+    assert "ottla topic promote" in find(pair.new, "standby-behind", "forgotten")["fix"]
+    pair.new("topic", "promote", "forgotten")
+    pair.old("produce", name, "-v", "a")
+    try:
+        pair.await_copy(pair.start())
+        eventually(lambda: not problems(pair.new), "a healthy standby")
+        page = Browser(target.stdout()).log_in().until(lambda it: "is a standby of" in it.text and "unknown." not in it.text, "/topic", name=name)
+        assert "Age of the group offsets" in page.text
+    finally:
+        pair.close()
+
+
+def test_unsafe_situations_stop_the_mirror(pair: StandbyPair) -> None:
+    topic, old, new = pair.topic, pair.old, pair.new
+    old("produce", topic, stdin="a\nb\n")
+    new("topic", "create", topic)
+    assert "is writable on the target" in pair.failure(pair.start())
+    new("topic", "delete", topic, "--yes")
+    pair.copy()
+    assert "needs --keep-offsets" in old.error("mirror", topic, "--to", pair.target.address, "--name", topic, "--cutover")
+
+    for value in "cde":
+        old("produce", topic, "-v", value)
+    old("topic", "trim", topic, "--before", 4, "--yes")
+    assert f"deleted offsets 2 to 3 of {topic}-0" in pair.failure(pair.start())
+    pair.copy("--skip-lost")
+    assert [it[:2] for it in placed(pair.target, topic)[0]] == [(0, b"a"), (1, b"b"), (4, b"e")]
+
+    old("topic", "delete", topic, "--yes")
+    old("produce", topic, stdin="z\n" * 9)
+    assert "recreated on the source" in pair.failure(pair.start())
+    assert values(pair.target, topic) == [b"a", b"b", b"e"]
+
+
+@pytest.mark.parametrize("later", ["x\ny\nz\n", pytest.param("", marks=pytest.mark.nightly)], ids=["grown", "short"])
+def test_rewritten_source_stops_the_mirror(pair: StandbyPair, own: Callable[..., Any], later: str) -> None:
+    pair.source = own(settings=SETTINGS).start()
+    pair.old.env["OTTLA_BOOTSTRAP"] = pair.source.address
+    pair.old("produce", pair.topic, "-v", "a")
+    backup = back_up(pair.source)
+    pair.old("produce", pair.topic, "-v", "b")
+    pair.copy()
+    restore(pair.source, backup)
+    pair.old("produce", pair.topic, stdin=later)
+    assert f"the source has {'rewritten' if later else 'truncated'} {pair.topic}-0" in pair.failure(pair.start())
+    assert values(pair.target, pair.topic) == [b"a", b"b"]
+    assert ("offset 1" if later else "ends at offset 2, and the source at 1") in pair.verify(code=1)
+
+
+def test_missed_tombstones_stop_the_mirror(pair: StandbyPair) -> None:
+    pair.create(1, {**COMPACTED, "delete.retention.ms": "1"})
+    pair.old("produce", pair.topic, "-K", "=", stdin="kept=1\ngone=2\n")
+    pair.copy()
+    producer = Producer({"bootstrap.servers": pair.source.address})
+    producer.produce(pair.topic, None, b"gone", timestamp=int(time.time() * 1000))
+    assert producer.flush(SECONDS) == 0
+
+    def is_removed() -> bool:
+        pair.old("produce", pair.topic, "-k", "roll", "-v", "")
+        return all(it[2] != b"gone" for it in placed(pair.source, pair.topic)[0])
+    eventually(is_removed, "the removal of the tombstone")
+    assert "before its tombstones and markers were copied" in pair.failure(pair.start())

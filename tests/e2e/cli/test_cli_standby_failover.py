@@ -1,0 +1,145 @@
+"""The promotion of standby topics, a planned switch, and the way back."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from confluent_kafka import Consumer, Producer
+from standbys import StandbyPair, ends, placed, survive_disaster, transactional, values
+from stored_records import SECONDS, commit, committed
+from test_cli_mirror import SETTINGS, eventually, write_transactions
+
+pytestmark = pytest.mark.ottla_only
+
+
+@pytest.fixture
+def pair(own: Callable[..., Any], tmp_path: Path) -> Iterator[StandbyPair]:
+    made = StandbyPair(tmp_path, *(own(name, settings=SETTINGS).start() for name in ("source", "target")), "orders")
+    yield made
+    made.close()
+
+
+@pytest.fixture
+def back(pair: StandbyPair, tmp_path: Path) -> Iterator[StandbyPair]:
+    made = StandbyPair(tmp_path / "back", pair.target, pair.source, pair.topic)
+    yield made
+    made.close()
+
+
+def test_promotion_needs_no_source_and_reports_what_it_aborts(pair: StandbyPair) -> None:
+    topic = pair.topic
+    pair.create(2, {"max.message.bytes": "100000"})
+    # Both clusters give their first producer the same id.
+    producer = transactional(pair.source, topic)
+    for value in (b"committed", b"open"):
+        producer.begin_transaction()
+        producer.produce(topic, value, partition=0)
+        producer.flush(SECONDS)
+        if value == b"committed":
+            producer.commit_transaction(SECONDS)
+    mirror = pair.start()
+    pair.await_copy(mirror)
+    pair.new("topic", "alter", topic, "-c", "max.message.bytes=200", "--yes")
+    pair.old("produce", topic, "-p", 1, "-z", "none", stdin=f"{'x' * 300}\n" * 3)
+    eventually(lambda: [it["lag"] for it in pair.promote("--dry-run")] == [0, 3], "the stored lag")
+    assert "promote" in pair.new.error("produce", topic, "-v", "early")
+    pair.source.kill()
+
+    first, second = pair.promote()
+    assert (first["end_offset"], first["lag"], [it["first_offset"] for it in first["aborted_transactions"]]) == (3, 0, [2])
+    assert (second["end_offset"], second["lag"], second["aborted_transactions"]) == (0, 3, [])
+    assert "have been promoted" in pair.failure(mirror)
+    producer = transactional(pair.target, topic)
+    producer.begin_transaction()
+    producer.produce(topic, b"new", partition=0)
+    producer.commit_transaction(SECONDS)
+    pair.target.kill().start()
+    assert [it[:2] for it in placed(pair.target, topic)[0]] == [(0, b"committed"), (4, b"new")]
+    assert "writable already" in pair.new.run("topic", "promote", topic).stderr
+    assert "has no topic" in pair.new.error("topic", "promote", "missing")
+
+
+def test_planned_switch_works_in_both_directions_without_copying_again(pair: StandbyPair, back: StandbyPair) -> None:
+    topic = group = pair.topic
+    pair.create(2)
+    for step, it in enumerate([pair, back, pair]):
+        before = sum((ends(it.source, topic) or {}).values())
+        write_transactions(it, 3)
+        commit(it.source, group, topic, {0: step + 1, 1: step})
+        assert [plan["lag"] for plan in it.old.json(*it.command, "--dry-run")] == [18] and before == step * 18
+        mirror = it.start()
+        it.await_copy(mirror)
+        assert "The source is now the standby" in it.cut_over()
+        assert "have been promoted" in it.failure(mirror)
+        assert "promote" in it.old.error("produce", topic, "-v", "late")
+        assert committed(it.target, group, topic) == {0: step + 1, 1: step}
+        it.check_equal()
+    assert "Promoted 0 topics" in pair.cut_over()
+
+
+def test_planned_switch_loses_nothing_of_a_producer_that_keeps_writing(pair: StandbyPair) -> None:
+    pair.create(2)
+    producer = Producer({"bootstrap.servers": pair.source.address, "enable.idempotence": True, "log_level": 0})
+    acknowledged, errors = [], []
+
+    def write() -> bool:
+        if not errors:
+            producer.produce(pair.topic, b"%d" % len(acknowledged),
+                             on_delivery=lambda error, it: errors.append(error) if error else acknowledged.append(it.value()))
+            producer.flush(SECONDS)
+        return bool(errors)
+
+    write()
+    cutover = pair.start("--cutover")
+    while not write():
+        assert cutover.poll() in (None, 0)
+    assert cutover.wait(SECONDS) == 0 and errors[0].name() == "POLICY_VIOLATION"
+    assert sorted(values(pair.target, pair.topic)) == sorted(acknowledged)
+
+
+def test_planned_switch_changes_nothing_while_a_group_has_members(pair: StandbyPair) -> None:
+    topic = group = pair.topic
+    pair.old("produce", topic, stdin="a\nb\n")
+    commit(pair.source, group, topic, {0: 1})
+    member = Consumer({"bootstrap.servers": pair.source.address, "group.id": group, "enable.auto.commit": False})
+    try:
+        member.subscribe([topic])
+        assert member.poll(SECONDS).error() is None
+        assert "still has members on the source" in pair.cut_over(code=1)
+    finally:
+        member.close()
+    pair.old("produce", topic, "-v", "c")
+    assert "Verified 3 records" in pair.cut_over()
+
+
+def test_fail_back_saves_the_records_that_only_the_old_source_has(pair: StandbyPair, back: StandbyPair, tmp_path: Path) -> None:
+    topic, intact = pair.topic, f"{pair.topic}-new"
+    for name in (topic, intact):
+        pair.old("produce", name, stdin="a\nb\n")
+    mirror = pair.start()
+    for name in (topic, intact):
+        pair.await_copy(mirror, name)
+    mirror.kill()
+    pair.old("produce", topic, "-K", "=", stdin="k=lost 1\nk=lost 2\n")
+    pair.source.kill()
+    pair.promote()
+    for name in (topic, intact):
+        pair.new("produce", name, "-v", "after")
+
+    pair.source.start()
+    assert "--fail-back" in back.failure(back.start())
+    results = back.old.json(*back.command, "--fail-back", tmp_path / "saved", code=1)
+    assert [(it["topic"], it["status"], it["saved_records"]) for it in results[:2]] == [(topic, "diverged", 2), (intact, "standby", 0)]
+    assert values(pair.source, topic) == [b"a", b"b", b"lost 1", b"lost 2"]
+    assert "has not finished its fail-back" in back.failure(back.start())
+    pair.new("produce", topic, "--json", stdin=Path(results[0]["file"]).read_bytes())
+    pair.old("topic", "delete", topic, "--yes")
+    assert "The source is now the standby" in back.cut_over()
+    assert values(pair.source, topic) == [b"a", b"b", b"after", b"lost 1", b"lost 2"]
+    assert values(pair.source, intact) == [b"a", b"b", b"after"]
+    back.check_equal()
+
+
+def test_exactly_once_pipeline_skips_nothing_after_a_disaster(pair: StandbyPair) -> None:
+    survive_disaster(pair, seed=0)
