@@ -1,0 +1,15 @@
+<!-- MirrorMaker 2, exactly as published, for bench/figures_of_standby.py. Nothing here ships. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>ottla.tests</groupId>
+  <artifactId>mirror-maker</artifactId>
+  <version>1</version>
+  <packaging>pom</packaging>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-mirror</artifactId>
+      <version>4.3.1</version>
+    </dependency>
+  </dependencies>
+</project>
