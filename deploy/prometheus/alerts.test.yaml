@@ -238,6 +238,8 @@ tests:
     input_series:
       - {series: 'up{job="mirror", instance="stopped"}', values: '1 1 0x8'}
       - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="stopped"}', values: '0 0 stale'}
+      - {series: 'ottla_mirror_lag_seconds{job="alone", instance="removed"}', values: '0 0 stale'}
+      - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="replaced"}', values: '0 0 stale'}
       - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="slow"}', values: '90x10'}
       - {series: 'ottla_mirror_group_offsets_age_seconds{job="mirror", instance="slow"}', values: '90x10'}
       - {series: 'ottla_mirror_lag_seconds{job="mirror", instance="blocked"}', values: '0x10'}
@@ -249,6 +251,7 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="OttlaStandbyBehind", instance="stopped"}', value: 1}
+          - {labels: '{alertname="OttlaStandbyBehind", instance="removed"}', value: 1}
           - {labels: '{alertname="OttlaStandbyBehind", instance="slow"}', value: 1}
           - {labels: '{alertname="OttlaStandbyOffsetsOld", instance="blocked"}', value: 1}
 

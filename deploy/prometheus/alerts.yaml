@@ -206,10 +206,13 @@ groups:
   - name: ottla-standby
     rules:
       - alert: OttlaStandbyBehind
-        # A mirror that has stopped reports no lag, so this remembers each one for a day.
+        # A mirror that has stopped reports no lag, so this remembers each one for a day. Service
+        # discovery also removes its target, which only another mirror of the job excuses.
         expr: |
           max by (job, instance) (ottla_mirror_lag_seconds > 60)
           or group by (job, instance) (last_over_time(ottla_mirror_lag_seconds[1d])) and on (job, instance) up == 0
+          or group by (job, instance) (last_over_time(ottla_mirror_lag_seconds[1d]))
+            unless on (job) ottla_mirror_lag_seconds
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -33,8 +33,7 @@ impl fmt::Display for Side {
     }
 }
 
-/// A request and its destination. The owner sends it once, and reports one result. The appends to
-/// a broker should share a connection, because each is rejected if it overtakes the previous one.
+/// A request and its destination. The owner sends it once, and reports one result.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// Identifies the result.

@@ -7,6 +7,7 @@
 //! - The chunks continue the target's log, and each other, without a gap.
 //! - No chunk passes the source's high watermark.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -29,6 +30,32 @@ const CRC_END: usize = 21;
 pub(crate) struct Chunk {
     pub batches: Bytes,
     pub records: u64,
+    count: usize,
+    offsets: i64,
+}
+
+impl Chunk {
+    /// Takes as many chunks from the front of a queue as fit one append.
+    pub fn join(queue: &mut VecDeque<Chunk>) -> Option<Chunk> {
+        let mut joined = queue.pop_front()?;
+        let mut bytes = joined.batches.len();
+        let mut parts = vec![joined.batches.clone()];
+        while let Some(next) = queue.pop_front_if(|it| {
+            bytes + it.batches.len() <= APPEND_BYTES
+                && joined.count + it.count <= MAX_BATCHES
+                && joined.offsets + it.offsets <= MAX_OFFSETS
+        }) {
+            bytes += next.batches.len();
+            joined.records += next.records;
+            joined.count += next.count;
+            joined.offsets += next.offsets;
+            parts.push(next.batches);
+        }
+        if 1 < parts.len() {
+            joined.batches = parts.concat().into();
+        }
+        Some(joined)
+    }
 }
 
 /// The reason why fetched batches cannot be copied.
@@ -89,8 +116,14 @@ pub(crate) fn complete_batches(
         };
         let header = batch.header();
         // A deposed leader's response can end with its successor's batches (KAFKA-18723).
-        if 0 <= epoch && epoch < header.partition_leader_epoch {
-            break;
+        let theirs = header.partition_leader_epoch;
+        if 0 <= epoch && epoch < theirs {
+            if !batches.is_empty() {
+                break;
+            }
+            return Err(Unfit::Corrupt(format!(
+                "the batch at offset {at} has leader epoch {theirs}, but the partition has {epoch}"
+            )));
         }
         // No checksum covers the base offset.
         let is_in_range = 0 <= header.base_offset && 0 <= header.last_offset_delta;
@@ -218,8 +251,12 @@ impl<'a> Chunker<'a> {
                 .concat()
                 .into(),
         };
-        let records = std::mem::take(&mut self.records);
-        self.chunks.push(Chunk { batches, records });
+        self.chunks.push(Chunk {
+            batches,
+            records: std::mem::take(&mut self.records),
+            count: parts.len(),
+            offsets: self.next - self.base_offset,
+        });
         self.base_offset = self.next;
         self.bytes = 0;
     }

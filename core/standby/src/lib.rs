@@ -11,6 +11,8 @@
 //! Invariants:
 //! - Same history: a partition is copied only in a leader epoch of the source in which its last
 //!   copied batch has been found there unchanged, unless one of the clusters has removed it.
+//! - No splice: a partition has one append in flight. If the target took a second one after another
+//!   pump had won the first one's offsets, it could join two histories of the source.
 //! - No silent skip: an offset is left empty only if compaction has removed it, or if the source
 //!   had deleted it before the copy started.
 //! - Bounded memory: at most [`limits::BUFFERED_BYTES`] and one fetch per broker wait for the target.

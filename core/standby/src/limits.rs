@@ -21,7 +21,7 @@ pub const FETCH_INTERVAL_MS: i64 = 20;
 /// The size from which an append takes no further batch or partition.
 pub const APPEND_BYTES: usize = 4 << 20;
 
-/// The appends in flight to one broker.
+/// The appends in flight to one broker. A partition is in at most one of them.
 pub const APPENDS: usize = 8;
 
 /// How long the target waits for its followers.

@@ -43,7 +43,8 @@ pub(crate) struct Fetched {
     pub sent_at: Time,
     pub high_watermark: i64,
     pub records: Bytes,
-    /// Whether the broker had to return a batch if it has one, whatever its size (KIP-74).
+    /// Whether the broker had to return a batch if it has one, whatever its size (KIP-74). Only a
+    /// request with no other partition ensures that, because brokers differ in the order of reads.
     pub is_exhaustive: bool,
 }
 
@@ -84,8 +85,11 @@ pub(crate) struct Partition {
     /// Whether the source's high watermark is below the copy, so that only a fetch at `next` can
     /// tell whether its log is too.
     seems_short: bool,
+    /// Whether the last fetch returned nothing below the end of a compacted log. The response may
+    /// only have been full, so the next fetch is for this partition alone.
+    pub suspects_gap: bool,
     queued: VecDeque<Chunk>,
-    sent: VecDeque<Sent>,
+    sent: Option<Sent>,
     /// The source's ends that the target has yet to reach, each with a time at which it was current.
     source_ends: VecDeque<(Time, i64)>,
 }
@@ -109,8 +113,9 @@ impl Partition {
             has_read_first: false,
             resumes_at: None,
             seems_short: false,
+            suspects_gap: false,
             queued: VecDeque::new(),
-            sent: VecDeque::new(),
+            sent: None,
             source_ends: VecDeque::new(),
         }
     }
@@ -148,7 +153,7 @@ impl Partition {
     fn start_over(&mut self, side: Side) {
         if side == Side::Target {
             self.queued.clear();
-            self.sent.clear();
+            self.sent = None;
             self.trimming.0 = None;
         }
         match (side, self.stage) {
@@ -199,25 +204,25 @@ impl Partition {
         queued.chain(self.sent.iter().map(|it| it.bytes)).sum()
     }
 
-    pub fn has_chunks(&self) -> bool {
-        !self.queued.is_empty()
+    pub fn can_append(&self) -> bool {
+        self.sent.is_none() && !self.queued.is_empty()
     }
 
     /// Takes the next batches for this append.
     pub fn send_chunk(&mut self, call: u64) -> Bytes {
-        let Chunk { batches, records } = self.queued.pop_front().expect("a chunk is queued");
-        let bytes = batches.len();
-        self.sent.push_back(Sent {
+        assert!(self.sent.is_none(), "a partition has one append in flight");
+        let chunk = Chunk::join(&mut self.queued).expect("a chunk is queued");
+        self.sent = Some(Sent {
             call,
-            bytes,
-            records,
+            bytes: chunk.batches.len(),
+            records: chunk.records,
         });
-        batches
+        chunk.batches
     }
 
     /// Whether the result of this append still matters.
     pub fn awaits_append(&self, call: u64) -> bool {
-        self.awaited == Some(call) || self.sent.iter().any(|it| it.call == call)
+        self.awaited == Some(call) || self.sent.is_some_and(|it| it.call == call)
     }
 
     /// Handles the target's offsets after an append, with or without batches.
@@ -225,11 +230,9 @@ impl Partition {
         if self.awaited.take_if(|it| *it == call).is_some() {
             return self.on_located(target, mode);
         }
-        // Its success shows that the earlier appends have succeeded too.
-        while let Some(sent) = self.sent.pop_front_if(|it| it.call <= call) {
-            to.records += sent.records;
-            to.bytes += sent.bytes as u64;
-        }
+        let sent = self.sent.take().expect("the append is awaited");
+        to.records += sent.records;
+        to.bytes += sent.bytes as u64;
         self.progress.target = Some(target);
         self.progress
             .pending_start
@@ -327,10 +330,9 @@ impl Partition {
         let (from, _) = self.fetch_range();
         self.progress.source_end = Some(end);
         // Only compaction leaves a gap. A tiered log can return nothing while it downloads.
-        let ends_with_gap = self.topic.is_compacted
-            && fetched.is_exhaustive
-            && fetched.records.is_empty()
-            && from < end;
+        let seems_gap = self.topic.is_compacted && fetched.records.is_empty() && from < end;
+        let ends_with_gap = seems_gap && self.suspects_gap && fetched.is_exhaustive;
+        self.suspects_gap = seems_gap && !ends_with_gap;
         if !self.progress.is_verified {
             let was_short = std::mem::replace(&mut self.seems_short, false);
             if end < self.next {
@@ -348,13 +350,19 @@ impl Partition {
             }
             self.progress.is_verified = true;
         }
+        let before = self.next;
         if settings.mode == Mode::Copy {
             self.queue_chunks(fetched, batches, ends_with_gap)?;
         } else {
             self.stage = Stage::Done;
         }
-        let is_idle = self.stage == Stage::Done || self.buffered_bytes() == 0;
-        if is_idle || (self.progress.obstacle.as_ref()).is_some_and(|it| it.side == Side::Source) {
+        let has_passed = match self.progress.obstacle.as_ref().map(|it| it.side) {
+            _ if self.stage == Stage::Done => true,
+            // The source may return the last copied batch, and fail again at the next one.
+            Some(Side::Source) => before < self.next || end <= self.next,
+            _ => self.buffered_bytes() == 0,
+        };
+        if has_passed {
             self.on_success();
         }
         self.note_source_end(fetched.sent_at, end);
@@ -392,6 +400,7 @@ impl Partition {
         }
         if ends_with_gap {
             chunker.skip_to(end, None)?;
+            self.progress.skipped_ends += 1;
         }
         self.progress.compacted_fetches += u64::from(chunker.is_compacted || ends_with_gap);
         self.next = chunker.next;

@@ -102,6 +102,8 @@ pub struct Progress {
     pub is_verified: bool,
     /// The number of fetches from which compaction had removed something.
     pub compacted_fetches: u64,
+    /// The number of times that it has left the last offsets empty, because a fetch returned nothing.
+    pub skipped_ends: u64,
     /// The offset to which the target's start has yet to move, because the copy started there.
     pub pending_start: Option<i64>,
     /// What the partition waits for.

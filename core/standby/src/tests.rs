@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use ottla_machine::Time;
 use ottla_protocol::messages::{
-    AppendStandbyResponse, DeleteRecordsResponse, FetchResponse, ListOffsetsResponse,
+    AppendStandbyResponse, DeleteRecordsResponse, FetchRequest, FetchResponse, ListOffsetsResponse,
     MetadataResponse, append_standby_response, fetch_response, list_offsets_response,
     metadata_response,
 };
@@ -17,7 +17,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use crate::call::Message;
-use crate::chunk::{Chunker, complete_batches};
+use crate::chunk::{Chunk, Chunker, Unfit, complete_batches};
 use crate::fingerprint::{Fingerprint, is_placeholder};
 use crate::marks::Marks;
 use crate::{Call, Pump, Response, Settings, Topic};
@@ -93,6 +93,13 @@ fn parts() -> impl Strategy<Value = Parts> {
         })
 }
 
+/// The same entry for the partitions 0 and 1.
+fn both<T: Clone>(first: T, index: fn(&mut T) -> &mut i32) -> Vec<T> {
+    let mut second = first.clone();
+    *index(&mut second) = 1;
+    vec![first, second]
+}
+
 impl Parts {
     fn metadata(&self) -> MetadataResponse<'_> {
         let partition = metadata_response::MetadataResponsePartition {
@@ -102,7 +109,7 @@ impl Parts {
         };
         let topic = metadata_response::MetadataResponseTopic {
             name: Some("t".into()),
-            partitions: vec![partition],
+            partitions: both(partition, |it| &mut it.partition_index),
             ..Default::default()
         };
         MetadataResponse {
@@ -121,7 +128,7 @@ impl Parts {
         };
         let topic = fetch_response::FetchableTopicResponse {
             topic: "t".into(),
-            partitions: vec![partition],
+            partitions: both(partition, |it| &mut it.partition_index),
             ..Default::default()
         };
         FetchResponse {
@@ -157,7 +164,7 @@ impl Parts {
         };
         let topic = append_standby_response::AppendStandbyTopicResult {
             name: "t".into(),
-            partitions: vec![partition],
+            partitions: both(partition, |it| &mut it.partition_index),
         };
         AppendStandbyResponse {
             topics: vec![topic],
@@ -186,21 +193,24 @@ impl Parts {
     }
 }
 
+fn topic(partitions: i32, is_compacted: bool) -> Topic {
+    Topic {
+        name: "t".into(),
+        id: Uuid::ZERO,
+        partitions,
+        is_compacted,
+        standby: "t".into(),
+        source: "t".into(),
+    }
+}
+
 /// Gives a pump these responses, and returns the offsets of its appends.
 fn run(responses: &[Parts], skips_lost: bool, is_compacted: bool) -> Vec<(i64, i64)> {
     let mut pump = Pump::new(Settings {
         skips_lost,
         ..Settings::default()
     });
-    let name = || "t".into();
-    pump.follow(Topic {
-        name: name(),
-        id: Uuid::ZERO,
-        partitions: 1,
-        is_compacted,
-        standby: name(),
-        source: name(),
-    });
+    pump.follow(topic(1, is_compacted));
     let (mut now, mut calls, mut appends) = (Time::ZERO, VecDeque::new(), Vec::new());
     for (step, parts) in responses.iter().enumerate() {
         now = now.after_ms(100);
@@ -236,6 +246,91 @@ fn pump_stops_at_the_high_watermark_and_reads_no_offset_from_an_error() {
     assert_eq!(appends(parts(6, 3)), []);
 }
 
+/// Runs a pump for a second with two partitions, whose target never responds to an append with
+/// batches. `source` responds to each fetch. Returns the batches of those appends.
+fn run_with_stalled_target(
+    mut source: impl FnMut(&FetchRequest<'_>) -> Parts,
+) -> (Pump, Vec<Bytes>) {
+    let mut pump = Pump::new(Settings::default());
+    pump.follow(topic(2, true));
+    let mut appends = Vec::new();
+    for step in 0..20 {
+        let now = Time::ZERO.after_ms(step * 50);
+        for call in pump.poll(now) {
+            let parts = match &call.request.0 {
+                Message::Fetch(request) => source(request),
+                Message::Append(topics) if !topics[0].partitions[0].1.is_empty() => {
+                    appends.extend(topics[0].partitions.iter().map(|it| it.1.clone()));
+                    continue;
+                }
+                _ => log_of(0, &[]),
+            };
+            pump.on_response(now, call.id, Ok(parts.response_to(&call)));
+        }
+    }
+    (pump, appends)
+}
+
+fn log_of(high_watermark: i64, records: &[u8]) -> Parts {
+    Parts {
+        error_code: 0,
+        epoch: 1,
+        offsets: [high_watermark, 0, 0],
+        records: records.to_vec(),
+        damage: None,
+    }
+}
+
+#[test]
+fn only_a_fetch_of_one_partition_shows_a_gap() {
+    let records = batch(&[0, 1], b"v");
+    // Another partition may have filled the response, even one that was requested later.
+    let (_, crowded) =
+        run_with_stalled_target(|request| match request.topics[0].partitions.len() {
+            1 => log_of(2, &records),
+            _ => log_of(2, &[]),
+        });
+    assert_eq!(crowded, [records.clone(), records]);
+    let (_, compacted) = run_with_stalled_target(|_| log_of(2, &[]));
+    assert_eq!(
+        Vec::from_iter(compacted.iter().map(|it| offsets_of(it))),
+        [(0, 2), (0, 2)]
+    );
+}
+
+#[test]
+fn partition_has_one_append_in_flight() {
+    let (_, appends) = run_with_stalled_target(|request| {
+        let offset = request.topics[0].partitions[0].fetch_offset;
+        log_of(offset + 1, &batch(&[offset], b"v"))
+    });
+    assert_eq!(appends, [batch(&[0], b"v"), batch(&[0], b"v")]);
+}
+
+#[test]
+fn batch_of_a_later_epoch_remains_an_obstacle() {
+    let mut later = batch(&[1], b"v").to_vec();
+    later[15] = 7; // the leader epoch
+    let log = [batch(&[0], b"v").to_vec(), later.clone()].concat();
+    let (pump, _) =
+        run_with_stalled_target(
+            |request| match request.topics[0].partitions[0].fetch_offset {
+                0 => log_of(2, &log),
+                _ => log_of(2, &later),
+            },
+        );
+    let obstacle = pump
+        .partitions()
+        .next()
+        .unwrap()
+        .2
+        .obstacle
+        .clone()
+        .unwrap();
+    assert!(obstacle.message.contains("leader epoch 7"), "{obstacle:?}");
+    assert!(obstacle.since < Time::ZERO.after_ms(300), "{obstacle:?}");
+}
+
 #[test]
 fn fingerprint_tells_compaction_from_another_history() {
     let last = Fingerprint::of(&Batch::parse(&batch(&[5, 6, 7], b"a")).unwrap()).unwrap();
@@ -265,12 +360,15 @@ proptest! {
     fn chunks_have_the_complete_batches_and_no_gap(log in log(), torn in 0..60usize) {
         let tail = batch(&[1 << 40], b"v").slice(..torn);
         let buffer = Bytes::from([log.concat(), tail.to_vec()].concat());
-        let mut chunker = Chunker::new(&buffer, 0);
-        for batch in complete_batches(&buffer, 0, 1).unwrap() {
-            chunker.add(&batch).unwrap();
+        let (mut queue, mut end) = (VecDeque::new(), 0);
+        for fetched in complete_batches(&buffer, 0, 1).unwrap().chunks(2) {
+            let mut chunker = Chunker::new(&buffer, end);
+            fetched.iter().for_each(|it| chunker.add(it).unwrap());
+            end = chunker.next;
+            queue.extend(chunker.finish().0);
         }
         let (mut next, mut copied) = (0, Vec::new());
-        for chunk in chunker.finish().0 {
+        while let Some(chunk) = Chunk::join(&mut queue) {
             let (first, end) = offsets_of(&chunk.batches);
             prop_assert_eq!(first, std::mem::replace(&mut next, end));
             for batch in Batches::new(&chunk.batches).map(Result::unwrap) {

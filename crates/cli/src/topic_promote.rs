@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args};
 use ottla_client::Blocking;
 use ottla_operations::mirror::Pattern;
-use ottla_operations::mirror::standby::{Promoted, Standbys};
+use ottla_operations::mirror::standby::{Promoted, Promotion, Standbys};
 use ottla_operations::units::{count, time};
 
 use crate::context::Context;
@@ -51,14 +51,32 @@ pub(crate) fn run(arguments: &Promote, cx: &Context) -> Result {
         cx.out.note("No selected topic is a standby.");
         return Ok(());
     }
-    let promotion = if arguments.dry_run {
-        standbys.preview().wait()?
-    } else {
-        cx.check_writable()?;
-        let unfinished =
-            |it| Error::from(it).hint("The promotion may be incomplete. Run it again.");
-        standbys.promote().wait().map_err(unfinished)?
-    };
+    let topics = count(standbys.count(), "topic");
+    if arguments.dry_run {
+        report(&standbys.preview().wait()?, cx)?;
+        cx.out
+            .note(format!("Dry run: this would promote {topics}."));
+        return Ok(());
+    }
+    cx.check_writable()?;
+    let unfinished = |it: Error| it.hint("The promotion may be incomplete. Run it again.");
+    let mut promotion = standbys
+        .fence()
+        .wait()
+        .map_err(|it| unfinished(it.into()))?;
+    let opened = cx.interrupt().until(standbys.open(&mut promotion));
+    report(&promotion, cx)?;
+    let opened = opened.ok_or_else(|| unfinished(Error::failed("interrupted")))?;
+    opened.map_err(|it| unfinished(it.into()))?;
+    cx.out.line(format!("Promoted {topics}."))?;
+    match promotion.partitions.iter().all(|it| it.writable) {
+        true => Ok(()),
+        false => Err(Error::failed("some partitions do not accept writes yet")
+            .hint("They will once they have a leader and enough replicas. Run `ottla doctor`.")),
+    }
+}
+
+fn report(promotion: &Promotion, cx: &Context) -> Result {
     let header = [
         "TOPIC",
         "PARTITION",
@@ -70,27 +88,18 @@ pub(crate) fn run(arguments: &Promote, cx: &Context) -> Result {
     cx.out
         .table(&Table::of(&promotion.partitions, header, |it| row(it)))?;
     promotion.warnings.iter().for_each(|it| cx.out.warn(it));
-    let groups_ms = promotion
+    let oldest = promotion
         .partitions
         .iter()
-        .map(|it| it.group_offsets_ms)
-        .min();
-    if let Some(ms) = groups_ms.flatten() {
-        cx.out
-            .line(format!("The group offsets are those of {}.", time(ms)))?;
+        .min_by_key(|it| it.group_offsets_ms);
+    match oldest.map(|it| (&it.topic, it.group_offsets_ms)) {
+        Some((_, Some(ms))) => cx.out.line(format!("The group offsets are those of {}.", time(ms)))?,
+        Some((topic, None)) => cx.out.warn(format!(
+            "no group offsets are known to match the copy of {topic}: a group that writes to it may skip input"
+        )),
+        None => {}
     }
-    let topics = count(standbys.count(), "topic");
-    if arguments.dry_run {
-        cx.out
-            .note(format!("Dry run: this would promote {topics}."));
-        return Ok(());
-    }
-    cx.out.line(format!("Promoted {topics}."))?;
-    match promotion.partitions.iter().all(|it| it.writable) {
-        true => Ok(()),
-        false => Err(Error::failed("some partitions do not accept writes yet")
-            .hint("They will once they have a leader and enough replicas. Run `ottla doctor`.")),
-    }
+    Ok(())
 }
 
 fn row(it: &Promoted) -> [String; 6] {

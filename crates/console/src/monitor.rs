@@ -263,6 +263,7 @@ impl State {
         if let Some(earlier) = earlier.as_ref().filter(|_| !is_complete) {
             sample.snapshot.remote = earlier.snapshot.remote.clone();
             sample.unsynced = earlier.unsynced.clone();
+            sample.standbys = earlier.standbys.clone();
         }
         let sample = Rc::new(sample);
         let now = &sample.snapshot;

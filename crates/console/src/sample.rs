@@ -33,6 +33,16 @@ pub struct Sample {
     pub loads: BTreeMap<i32, Load>,
     /// The topics that can lose records in a power failure, as of the last diagnosis.
     pub unsynced: BTreeMap<String, Unsynced>,
+    /// The standby topics, as of the last diagnosis.
+    pub standbys: BTreeMap<String, Standby>,
+}
+
+/// What a promotion of a standby topic would lose.
+#[derive(Clone, Debug)]
+pub struct Standby {
+    pub source: String,
+    /// The ages of its records and of its group offsets in milliseconds, if they are known.
+    pub ages: [Option<i64>; 2],
 }
 
 impl Sample {
@@ -61,8 +71,14 @@ impl Sample {
                 load.in_sync += usize::from(partition.isr.contains(broker));
             }
         }
+        let standbys = snapshot.topics.keys().filter_map(|name| {
+            let source = snapshot.standby_source(name)?;
+            let ages = snapshot.standby_ages(name).unwrap_or_default();
+            Some((name.clone(), Standby { source, ages }))
+        });
         Sample {
             unsynced: snapshot.unsynced_topics(),
+            standbys: standbys.collect(),
             snapshot,
             cluster,
             topics,

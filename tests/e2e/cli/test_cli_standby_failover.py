@@ -9,6 +9,7 @@ from confluent_kafka import Consumer, Producer
 from standbys import StandbyPair, ends, placed, survive_disaster, transactional, values
 from stored_records import SECONDS, commit, committed
 from test_cli_mirror import SETTINGS, eventually, write_transactions
+from test_cli_mirror_cutover import METRICS, scrape
 
 pytestmark = pytest.mark.ottla_only
 
@@ -132,13 +133,82 @@ def test_fail_back_saves_the_records_that_only_the_old_source_has(pair: StandbyP
     results = back.old.json(*back.command, "--fail-back", tmp_path / "saved", code=1)
     assert [(it["topic"], it["status"], it["saved_records"]) for it in results[:2]] == [(topic, "diverged", 2), (intact, "standby", 0)]
     assert values(pair.source, topic) == [b"a", b"b", b"lost 1", b"lost 2"]
-    assert "has not finished its fail-back" in back.failure(back.start())
+    assert "may have records on the target that the source lacks" in back.failure(back.start())
     pair.new("produce", topic, "--json", stdin=Path(results[0]["file"]).read_bytes())
     pair.old("topic", "delete", topic, "--yes")
     assert "The source is now the standby" in back.cut_over()
     assert values(pair.source, topic) == [b"a", b"b", b"after", b"lost 1", b"lost 2"]
     assert values(pair.source, intact) == [b"a", b"b", b"after"]
     back.check_equal()
+
+
+def test_fail_back_lists_a_topic_that_was_never_copied(pair: StandbyPair, back: StandbyPair, tmp_path: Path) -> None:
+    pair.old("produce", pair.topic, "-v", "a")
+    pair.copy()
+    pair.old("produce", f"{pair.topic}-new", "-v", "late")
+    pair.promote()
+    results = back.old.json(*back.command, "--fail-back", tmp_path / "saved")
+    assert {it["topic"]: it["status"] for it in results} == {pair.topic: "standby", f"{pair.topic}-new": "uncopied"}
+    assert values(pair.source, f"{pair.topic}-new") == [b"late"]
+
+
+def test_disaster_during_a_planned_switch_leads_to_a_fail_back(pair: StandbyPair, back: StandbyPair, tmp_path: Path) -> None:
+    pair.old("produce", pair.topic, "-v", "a")
+    # The cutover waits for this transaction after the demotion.
+    producer = transactional(pair.source, pair.topic)
+    producer.begin_transaction()
+    producer.produce(pair.topic, b"b")
+    producer.flush(SECONDS)
+    cutover = pair.start("--cutover")
+    eventually(lambda: "now rejects writes" in pair.logs[cutover].read_text(), "the demotion")
+    cutover.kill()
+    cutover.wait()
+    producer.commit_transaction(SECONDS)
+    pair.promote()
+    assert "--fail-back" in back.failure(back.start())
+    [result] = back.old.json(*back.command, "--fail-back", tmp_path / "saved", code=1)
+    assert (result["status"], result["saved_records"]) == ("diverged", 1)
+
+
+def test_planned_switch_changes_nothing_if_a_group_would_skip_records(pair: StandbyPair) -> None:
+    topic = group = pair.topic
+    pair.create(2)
+    pair.old("produce", topic, "-p", 0, stdin="a\nb\nc\n")
+    commit(pair.source, group, topic, {0: 1})
+    pair.copy()
+    commit(pair.target, group, topic, {1: 0})
+    assert "have offsets on the target that the source lacks" in pair.cut_over(code=1)
+    commit(pair.source, group, topic, {1: 0})
+    pair.new("topic", "trim", topic, "-p", 0, "--before", 2, "--yes")
+    assert "would skip records" in pair.cut_over(code=1)
+    commit(pair.source, group, topic, {0: 2})
+    pair.new("topic", "alter", topic, "-c", "cleanup.policy=compact", "--yes")
+    assert "has another cleanup.policy" in pair.cut_over(code=1)
+    pair.new("topic", "alter", topic, "-c", "cleanup.policy=delete", "--yes")
+    pair.old("produce", topic, "-v", "still writable")
+    assert "Promoted 1 topic" in pair.cut_over()
+
+
+def test_planned_switch_rejects_a_source_that_is_another_standby(pair: StandbyPair) -> None:
+    pair.create(1, {"standby.source": "third/cluster"})
+    assert "is a standby of third/cluster on the source" in pair.cut_over(code=1)
+
+
+def test_group_offsets_wait_after_one_topic_is_promoted(pair: StandbyPair) -> None:
+    topic = group = pair.topic
+    for name in (topic, f"{topic}-new"):
+        pair.old("produce", name, stdin="a\nb\n")
+    commit(pair.source, group, topic, {0: 1})
+    mirror = pair.start(*METRICS)
+    pair.await_copy(mirror)
+    eventually(lambda: committed(pair.target, group, topic) == {0: 1}, "the group's offset")
+    pair.new("topic", "promote", f"{topic}-new")
+    eventually(lambda: "Group offsets wait" in pair.logs[mirror].read_text(), "the warning")
+    pair.old("produce", topic, "-v", "c")
+    commit(pair.source, group, topic, {0: 2})
+    pair.await_copy(mirror)
+    eventually(lambda: scrape(pair.logs[mirror].read_text())["ottla_mirror_group_offsets_age_seconds"] > 4, "several rounds")
+    assert committed(pair.target, group, topic) == {0: 1}
 
 
 def test_exactly_once_pipeline_skips_nothing_after_a_disaster(pair: StandbyPair) -> None:

@@ -11,17 +11,18 @@
 //! - No gaps: the sender covers the source's gaps with empty batches. Recovery and the scrubber
 //!   would take a gap at the end of a leader's log for corruption.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId};
 use ottla_record::copied::{self, MAX_BATCHES, MAX_OFFSETS};
 use ottla_record::{
-    Batch, Batches, Compression, HEADER_LEN, Header, Malformed, NO_TIMESTAMP, crc32c,
+    Batch, Batches, Compression, HEADER_LEN, Header, Malformed, NO_TIMESTAMP, Record, crc32c,
 };
 
 use super::CRC_END;
-use super::rejections::{check_size, invalid, malformed};
+use super::rejections::{check_size, invalid, malformed, most_bytes};
 use crate::limits::{BATCH_BYTES, JOB_BYTES, decompression_limit};
 use crate::transactions::marker;
 use crate::{AppendRejection, Appended, EndTransaction, Log, LogConfig, Origin, Ready};
@@ -94,7 +95,8 @@ fn check_batch(config: &LogConfig, batch: &Batch<'_>) -> Result<(), AppendReject
     if (header.is_transactional() || header.is_control()) && !header.has_producer_id() {
         return Err(invalid("a transactional batch must have a producer ID"));
     }
-    if header.records_count == 0 && batch.payload().is_empty() {
+    // No codec can decompress an empty payload.
+    if header.records_count == 0 && batch.payload().is_empty() && codec == Compression::None {
         return Ok(());
     }
     if header.is_control() {
@@ -108,25 +110,40 @@ fn check_batch(config: &LogConfig, batch: &Batch<'_>) -> Result<(), AppendReject
         ));
     }
     if codec == Compression::None || decompresses(config) {
-        check_records(batch).map_err(malformed)?;
+        check_records(config, batch).map_err(malformed)?;
     }
     Ok(())
 }
 
 /// Checks that the records are complete, and that their offsets rise within the batch's range.
-fn check_records(batch: &Batch<'_>) -> Result<(), Malformed> {
+fn check_records(config: &LogConfig, batch: &Batch<'_>) -> Result<(), Malformed> {
     let last = batch.header().last_offset_delta;
     let stream = batch.stream(decompression_limit(batch.bytes().len()))?;
+    // Compaction may have shrunk the batch, so this is the limit of the largest produced one.
+    let limit = decompression_limit(most_bytes(config));
     let mut previous = -1;
-    let misplaced = stream.allowing_records_of(BATCH_BYTES).each(|record| {
-        let fits = previous < record.offset_delta && record.offset_delta <= last;
-        previous = record.offset_delta;
-        match fits {
-            true => ControlFlow::Continue(()),
-            false => ControlFlow::Break(Malformed::Offsets),
+    let mut unpacked = 0;
+    let stream = stream.allowing_records_of(limit.min(BATCH_BYTES));
+    let defect = stream.each(|record| {
+        if record.offset_delta <= previous || last < record.offset_delta {
+            return ControlFlow::Break(Malformed::Offsets);
         }
+        previous = record.offset_delta;
+        unpacked += least_size(record);
+        if limit < unpacked {
+            return ControlFlow::Break(Malformed::TooLarge);
+        }
+        ControlFlow::Continue(())
     })?;
-    misplaced.map_or(Ok(()), Err)
+    defect.map_or(Ok(()), Err)
+}
+
+/// The size of a record's fields, each with a length of one byte.
+fn least_size(record: &Record<'_>) -> usize {
+    let size = |field: Option<&[u8]>| 1 + field.map_or(0, <[u8]>::len);
+    let headers = record.headers();
+    let headers = headers.map(|it| size(Some(it.key)) + size(it.value));
+    size(record.key) + size(record.value) + headers.sum::<usize>()
 }
 
 fn mark_producer(mut header: Header, batch: &mut [u8]) {
@@ -161,6 +178,7 @@ impl Log {
         let base = ready.base_offset();
         assert_eq!(ready.origin, Origin::Mirror, "only copies keep offsets");
         assert_eq!(base, self.assigned(), "copies leave no gap");
+        self.check_transactions(&ready.records)?;
         let mut rest = ready.records;
         let mut is_transactional = false;
         while !rest.is_empty() {
@@ -182,6 +200,28 @@ impl Log {
             duplicate: false,
         };
         Ok((appended, is_transactional))
+    }
+
+    /// Rejects a plain batch inside its producer's transaction, on which Kafka's recovery fails.
+    fn check_transactions(&self, copies: &[u8]) -> Result<(), AppendRejection> {
+        let mut is_open = BTreeMap::new();
+        for batch in Batches::new(copies) {
+            let header = *batch.expect("the batches were validated").header();
+            if !header.has_producer_id() {
+                continue;
+            }
+            let id = ProducerId(header.producer_id);
+            let was_open = is_open.insert(id, header.is_transactional() && !header.is_control());
+            let was_open = was_open.unwrap_or_else(|| self.has_transaction_of(id));
+            if was_open && !header.is_transactional() {
+                return Err(invalid(format!(
+                    "the batch at offset {} is not transactional, but its producer has an open \
+                     transaction",
+                    header.base_offset
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Whether a client's batch is already in the log.

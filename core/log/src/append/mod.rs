@@ -84,17 +84,21 @@ impl Tail {
     }
 
     /// Whether a batch with assigned offsets requires a new segment.
-    fn rolls(&self, header: &Header, config: &LogConfig, now: Now) -> bool {
+    fn rolls(&self, header: &Header, log: &Log, now: Now) -> bool {
+        let config = &log.config;
         let size = header.size() as u64;
         let grown = self.size + size;
         let waited = self
             .first_timestamp
             .map_or(0, |first| timestamp_or(header, now).saturating_sub(first));
         let max_age = config.segment_ms.saturating_sub(config.segment_jitter_ms);
+        // The batches of a compacted log can be far apart in time. A follower or a standby receives
+        // thousands at once, and would queue a segment and a producer snapshot for each.
+        let is_old = waited > max_age && log.segments.contains_key(&self.base);
         let filled = self.size > 0
             && (grown > config.segment_bytes
                 || grown > i32::MAX as u64
-                || waited > max_age
+                || is_old
                 || self.entries >= config.segment_index_bytes / 12);
         !self.exists || filled || !Segment::reaches(self.base, header.last_offset())
     }
@@ -316,7 +320,7 @@ impl Log {
             Offset(header.base_offset),
             LeaderEpoch(header.partition_leader_epoch),
         );
-        let roll = self.queue.tail.rolls(&header, &self.config, now).then(|| {
+        let roll = self.queue.tail.rolls(&header, self, now).then(|| {
             // After a gap from compaction, the new segment starts at the log end offset. Otherwise,
             // if a crash or a full disk left it empty, the log would end at an offset that none of
             // its leader epochs reached.

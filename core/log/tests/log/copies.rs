@@ -24,6 +24,13 @@ fn plain(offsets: &[i64]) -> Vec<u8> {
     batch(BuilderSettings::default(), offsets)
 }
 
+fn compacted() -> LogConfig {
+    LogConfig {
+        compact: true,
+        ..LogConfig::default()
+    }
+}
+
 fn sealed(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
     batch[at..at + bytes.len()].copy_from_slice(bytes);
     let crc = crc32c(&batch[21..]);
@@ -101,8 +108,12 @@ fn one_invalid_batch_rejects_all_copies_of_its_request() {
             sealed(second(), 57, &3i32.to_be_bytes()),
         ),
         ("too few records", sealed(second(), 57, &1i32.to_be_bytes())),
+        ("gzip without a payload", {
+            let empty = sealed(attributes(1)[..61].to_vec(), 8, &49i32.to_be_bytes());
+            sealed(empty, 57, &0i32.to_be_bytes())
+        }),
     ];
-    let mut world = World::new(LogConfig::default());
+    let mut world = World::new(compacted());
     for (what, batch) in invalid {
         assert!(
             copy(&mut world, [plain(&[0]), batch].concat()).is_err(),
@@ -118,6 +129,56 @@ fn one_invalid_batch_rejects_all_copies_of_its_request() {
         copy(&mut world, [plain(&[0]), second()].concat()).unwrap(),
         3
     );
+}
+
+#[test]
+fn plain_batch_inside_a_transaction_is_rejected() {
+    let settings = BuilderSettings {
+        producer_id: 7,
+        producer_epoch: 0,
+        base_sequence: 0,
+        ..BuilderSettings::default()
+    };
+    let open = sealed(batch(settings, &[0]), 21, &0x10i16.to_be_bytes());
+    let mut world = World::new(LogConfig::default());
+    assert!(copy(&mut world, [open.clone(), batch(settings, &[1])].concat()).is_err());
+    assert_eq!(copy(&mut world, open).unwrap(), 1);
+    assert!(copy(&mut world, batch(settings, &[1])).is_err());
+}
+
+#[test]
+fn decompression_bomb_is_rejected() {
+    let mut builder = Builder::new(BuilderSettings {
+        compression: Compression::Zstd,
+        ..BuilderSettings::default()
+    });
+    let zeros = vec![0; 1 << 20];
+    for offset in 0..50 {
+        builder.append_at(offset, 999_000, Some(b"k"), Some(&zeros), &[]);
+    }
+    let rejection = copy(&mut World::new(compacted()), builder.finish().to_vec());
+    assert_eq!(rejection.unwrap_err().kind, RejectionKind::TooLarge);
+}
+
+#[test]
+fn copies_of_one_request_roll_by_age_once() {
+    let at = |offset: i64| {
+        let mut builder = Builder::new(BuilderSettings {
+            base_offset: offset,
+            ..BuilderSettings::default()
+        });
+        builder.append_at(offset, offset * 2000, Some(b"k"), Some(b"value"), &[]);
+        builder.finish().to_vec()
+    };
+    let mut world = World::new(LogConfig {
+        segment_ms: 1000,
+        ..LogConfig::default()
+    });
+    for offsets in [0..5, 5..10] {
+        copy(&mut world, offsets.flat_map(at).collect()).unwrap();
+    }
+    let names = world.disk.names("t-0");
+    assert_eq!(names.iter().filter(|it| it.ends_with(".log")).count(), 2);
 }
 
 proptest! {

@@ -90,7 +90,7 @@ impl Pump {
             let leader = |side| Some((side, it.place(side)?.leader));
             let add = |ready: &mut Ready, broker| ready.entry(broker).or_default().push(*slot);
             if let Some(target) = leader(Side::Target) {
-                if it.has_chunks() {
+                if it.can_append() {
                     add(&mut wanted.appends, target);
                 }
                 if it.due_start().is_some() && is_due(it.trimming.1) {
@@ -161,7 +161,7 @@ impl Pump {
         topics
     }
 
-    /// Sends a chunk of each partition in turn, and asks for the offsets of those that are locating.
+    /// Sends the next batches of each partition, and asks for the offsets of those that are locating.
     fn send_appends(&mut self, now: Time, broker: Broker, mut slots: Vec<u64>) {
         let mut free = APPENDS.saturating_sub(self.count_in_flight(Purpose::Append, broker));
         while 0 < free && !slots.is_empty() {
@@ -186,7 +186,6 @@ impl Pump {
                 }
             }
             slots.drain(..taken.len());
-            slots.extend(taken.iter().filter(|it| self.partitions[*it].has_chunks()));
             let mut batches = batches.into_iter();
             let topics = self.by_topic(&taken, |it| {
                 (it.index, batches.next().expect("each slot has batches"))
@@ -221,6 +220,10 @@ impl Pump {
         );
         let skipped = slots.partition_point(|slot| *slot < fetcher.first);
         slots.rotate_left(skipped);
+        let confirms_gap = self.partitions[&slots[0]].suspects_gap;
+        if confirms_gap {
+            slots.truncate(1);
+        }
         let id = self.next_number();
         let topics = self.by_topic(&slots, |it| {
             it.awaited = Some(id);
@@ -248,7 +251,7 @@ impl Pump {
         let share = rate.map_or(u64::MAX, |it| it.get() / FETCHES_PER_SECOND);
         // The default isolation returns aborted records, which have to keep their offsets too.
         let request = FetchRequest {
-            max_wait_ms: FETCH_WAIT_MS,
+            max_wait_ms: if confirms_gap { 0 } else { FETCH_WAIT_MS },
             min_bytes: 1,
             max_bytes: share.clamp(1, FETCH_BYTES as u64) as i32,
             topics: topics.collect(),

@@ -69,12 +69,12 @@ impl Pump {
     /// Handles the response to a call, or the reason that it has none.
     pub fn on_response(&mut self, now: Time, id: u64, result: Result<Response, String>) {
         let mut call = self.in_flight.remove(&id).expect("a call has one result");
-        let first = call.slots.first().copied();
+        let requested = call.slots.clone();
         call.slots.retain(|slot| self.partitions.contains_key(slot));
         let result = result.as_ref().map_err(String::clone);
         match call.purpose {
             Purpose::Metadata => self.on_metadata(now, call.broker.0, result),
-            Purpose::Fetch => self.on_fetch(now, (id, &call), first, result),
+            Purpose::Fetch => self.on_fetch(now, (id, &call), &requested, result),
             Purpose::Append => self.on_append(now, id, &call, result),
             Purpose::Starts => self.on_starts(now, id, &call, &listed_offsets(result)),
             Purpose::Trim => self.on_trim(now, id, &call, result),
@@ -152,12 +152,12 @@ impl Pump {
         }
     }
 
-    /// `first` is the slot with which the request started.
+    /// `requested` also has the slots that were removed since the request.
     fn on_fetch(
         &mut self,
         now: Time,
         (id, call): (u64, &InFlight),
-        first: Option<u64>,
+        requested: &[u64],
         result: Result<&Response, String>,
     ) {
         let (side, _) = call.broker;
@@ -184,12 +184,12 @@ impl Pump {
                         sent_at: call.sent_at,
                         high_watermark,
                         records,
-                        is_exhaustive: first == Some(slot) && !is_throttled,
+                        is_exhaustive: requested == [slot] && !is_throttled,
                     };
                     let has_batch = partition.on_fetched(now, &fetched, &self.settings);
                     let wants_more = partition.has_backlog();
                     has_backlog |= has_batch && wants_more;
-                    if !has_batch && wants_more && first != Some(slot) {
+                    if !has_batch && wants_more && requested[0] != slot {
                         starved.get_or_insert(slot);
                     }
                 }
@@ -313,7 +313,12 @@ fn fetched_records<'a>(
                 Some(Records::Bytes(records)) => buffer.slice_ref(records),
                 _ => Bytes::new(),
             };
-            let end = check(it.error_code, None).and_then(|()| check_offset(it.high_watermark));
+            let mut end = check(it.error_code, None).and_then(|()| check_offset(it.high_watermark));
+            // Such a response has no records, and must not pass for a gap.
+            if 0 <= it.preferred_read_replica {
+                let why = "its leader refers consumers to a follower; see `replica.selector.class`";
+                end = end.and(Err((None, why.to_owned())));
+            }
             let key = ((&*topic.topic, topic.topic_id), it.partition_index);
             entries.insert(key, end.map(|end| (end, records)));
         }

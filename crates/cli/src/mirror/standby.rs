@@ -79,6 +79,7 @@ fn fail_back(mirror: &StandbyMirror, directory: &Path, target: &Cluster, cx: &Co
                 Fate::Standby => "standby",
                 Fate::Diverged => "diverged",
                 Fate::Unchanged => "unchanged",
+                Fate::Uncopied => "uncopied",
             };
             let file = cell(it.file.as_ref().map(|it| it.display()));
             [
@@ -93,6 +94,12 @@ fn fail_back(mirror: &StandbyMirror, directory: &Path, target: &Cluster, cx: &Co
         &table,
         "The target has no writable copy of the selected topics.",
     )?;
+    for it in results.iter().filter(|it| it.status == Fate::Uncopied) {
+        cx.out.warn(format!(
+            "only {target} has topic {}, which is unchanged. If you need it, copy it to the promoted cluster with `ottla mirror`",
+            it.topic
+        ));
+    }
     let diverged = results.iter().filter(|it| it.status == Fate::Diverged);
     let diverged = Vec::from_iter(diverged.map(|it| it.topic.as_str()));
     if !diverged.is_empty() {
@@ -104,8 +111,8 @@ fn fail_back(mirror: &StandbyMirror, directory: &Path, target: &Cluster, cx: &Co
             count(diverged.len(), "diverged topic")
         );
         return Err(Error::failed(why).hint(format!(
-            "The files have every record that only the target has. Keep them, run this, and start \
-             the mirror without --fail-back: {command}"
+            "Any committed record in them that only the target has is in the files. Keep those, run \
+             this, and start the mirror without --fail-back: {command}"
         )));
     }
     cx.out.note(

@@ -14,7 +14,7 @@ use crate::fields::link;
 use crate::limits::PAGE_ROWS;
 use crate::problem::Problem;
 use crate::response::Response;
-use crate::sample::Sample;
+use crate::sample::{Sample, Standby};
 use crate::view::chart::chart;
 use crate::view::format::{count, number, or_unknown, size};
 use crate::view::layout::{Frame, live};
@@ -77,7 +77,7 @@ pub fn page(visit: &Visit, sample: &Sample) -> Result<Response, Problem> {
     let replicas = format!("on each of {}", count(replication_factor(topic), "replica"));
     let content = html! {
         @if let Some(reason) = sample.unsynced.get(name) { (unsynced(reason)) }
-        (standby(&sample.snapshot, name))
+        @if let Some(it) = sample.standbys.get(name) { (standby(it)) }
         dl.stats {
             (stat("Partitions", number(totals.partitions), replication(totals)))
             (stat("Records", or_unknown(totals.records, number), (Tone::Neutral, "from start to end offset")))
@@ -107,12 +107,8 @@ fn unsynced(reason: &Unsynced) -> Markup {
     notice(Tone::Warn, content)
 }
 
-/// What a promotion would lose, if the topic is a standby.
-fn standby(snapshot: &Snapshot, topic: &str) -> Markup {
-    let Some(source) = snapshot.standby_source(topic) else {
-        return html! {};
-    };
-    let ages = snapshot.standby_ages(topic).unwrap_or_default();
+/// What a promotion would lose.
+fn standby(Standby { source, ages }: &Standby) -> Markup {
     let is_current = ages
         .iter()
         .all(|age| age.is_some_and(|it| it <= STANDBY_LATE_MS));

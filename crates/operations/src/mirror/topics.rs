@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use ottla_client::TopicPartition;
 use ottla_client::admin::{
-    AlterResourceConfigs, ConfigEntry, CreatePartitions, CreateTopic, CreateTopics,
-    DescribeResourceConfigs, ListTopics, Resource, TopicDescription,
+    AlterResourceConfigs, Body, ConfigEntry, CreatePartitions, CreateTopic, CreateTopics,
+    DescribeResourceConfigs, ListTopics, Operation, Request, Resource, Route, TopicDescription,
 };
+use ottla_client::{Error, TopicPartition};
 use ottla_machine::CollectBTree;
 use serde::Serialize;
 
@@ -136,9 +136,49 @@ pub(super) async fn list(side: &Side) -> Result<Topics> {
     Ok(all.map(|it| (it.name.clone(), it)).collect_btree())
 }
 
+/// Lists the topics of every broker. One that lags behind the controller omits the newest.
+struct ListOnAllBrokers;
+
+impl Operation for ListOnAllBrokers {
+    type Output = Topics;
+
+    fn describe(&self) -> String {
+        ListTopics::default().describe()
+    }
+
+    fn route(&self) -> Route {
+        Route::All
+    }
+
+    fn request(&self, partitions: &[TopicPartition], timeout_ms: i32) -> Box<dyn Request> {
+        ListTopics::default().request(partitions, timeout_ms)
+    }
+
+    fn read(&self, body: &Body, output: &mut Topics) -> std::result::Result<(), Error> {
+        let mut listed = Vec::new();
+        ListTopics::default().read(body, &mut listed)?;
+        for topic in listed {
+            let known = output.get(&topic.name);
+            if known.is_none_or(|it| it.partitions.len() < topic.partitions.len()) {
+                output.insert(topic.name.clone(), topic);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The topics and partitions that any broker knows.
+pub(super) async fn list_all(side: &Side) -> Result<Topics> {
+    side.run(ListOnAllBrokers).await
+}
+
 /// The source's topics that the options select.
 pub(super) async fn select(source: &Side, options: &Options) -> Result<Topics> {
-    let mut topics = list(source).await?;
+    select_among(list(source).await?, options)
+}
+
+/// The topics of a source's list that the options select.
+pub(super) fn select_among(mut topics: Topics, options: &Options) -> Result<Topics> {
     if let Some(name) = options.topics.iter().find(|it| !topics.contains_key(*it)) {
         let why = format!("the source has no topic {name}, or it is internal");
         let advice =

@@ -91,8 +91,28 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     Ok(when_complete(context, now, pending))
 }
 
+/// The body of a started request without its batches, and their sizes.
+pub(super) fn without_records(call: &ApiCall) -> Option<(Bytes, Vec<usize>)> {
+    let request = AppendStandbyRequest::decode(&mut Reader::of_request(&call.body), call.version);
+    let mut request = request.expect("`start` has decoded the same bytes");
+    let mut sizes = Vec::new();
+    for topic in &mut request.topics {
+        for partition in &mut topic.partitions {
+            sizes.push(partition.records.take().map_or(0, |it| it.len()));
+        }
+    }
+    let body = ottla_protocol::data(|w| request.encode(w, call.version));
+    Some((body.ok()?, sizes))
+}
+
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
-    let PendingRequest { call, results, .. } = pending;
+    let PendingRequest {
+        call, mut results, ..
+    } = pending;
+    let mut dropped = match results.last_mut() {
+        Some(Some(PartResult::BatchSizes(sizes))) => std::mem::take(sizes).into_iter(),
+        _ => Default::default(),
+    };
     let body = call.body.clone();
     let request = AppendStandbyRequest::decode(&mut Reader::of_request(&body), call.version);
     let request = request.expect("`start` has decoded the same bytes");
@@ -101,7 +121,12 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
-            partitions.push(build_response(context, partition, results.next().flatten()));
+            let result = results.next().flatten();
+            let size = dropped.next().or(records(partition).map(<[u8]>::len));
+            if matches!(result, Some(PartResult::Shard(Answer::Copied(_)))) {
+                context.counters.produced_bytes += size.unwrap_or(0) as u64;
+            }
+            partitions.push(build_response(context, partition, result));
         }
         let name = topic.name;
         (response.topics).push(AppendStandbyTopicResult { name, partitions });
@@ -121,7 +146,6 @@ fn build_response(
     };
     let (error, message) = match result {
         Some(PartResult::Shard(Answer::Copied(copied))) => {
-            context.counters.produced_bytes += records(partition).map_or(0, <[u8]>::len) as u64;
             return AppendStandbyPartitionResult {
                 log_start_offset: copied.log_start_offset.0,
                 last_stable_offset: copied.last_stable_offset.0,

@@ -209,7 +209,12 @@ pub(crate) fn drop_written_records(context: &mut RequestContext, unwritten: &BTr
     let mut batches = 0;
     for pending in context.pending.iter_mut() {
         let call = &mut pending.call;
-        let has_records = call.key == ApiKey::Produce && limits::REQUEST_OVERHEAD < call.pins;
+        let without_records = match call.key {
+            ApiKey::Produce => without_records,
+            ApiKey::AppendStandby => super::append_standby::without_records,
+            _ => continue,
+        };
+        let has_records = limits::REQUEST_OVERHEAD < call.pins;
         if !has_records || unwritten.contains(&pending.generation) {
             continue;
         }

@@ -23,11 +23,13 @@ use super::roles::{self, PROMOTING};
 use super::runner::{Runner, first};
 use super::status::{self, STATUS_GROUP, Status, read_status};
 use super::watch::{Summary, Watch};
+use crate::mirror::clusters::Side;
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::groups::GroupStatus;
 use crate::mirror::options::{Event, Observer};
 use crate::mirror::session::Setup;
 use crate::mirror::topics::{self, Action, TopicPlan, Topics};
+use crate::tiered;
 use crate::units::{count, now_ms};
 
 /// How often the groups and topics are read, unless that takes more than half of the time.
@@ -135,6 +137,18 @@ impl<'a> Copier<'a> {
         topics.values().map(|(_, it)| it.clone()).collect()
     }
 
+    pub(super) fn topic_names(&self) -> Vec<String> {
+        self.state.borrow().topics.keys().cloned().collect()
+    }
+
+    pub(super) fn partitions(&self) -> BTreeSet<TopicPartition> {
+        self.runner.read(|pump| {
+            let all = pump.partitions();
+            all.map(|(topic, index, _)| TopicPartition::new(topic.name.clone(), index))
+                .collect_btree()
+        })
+    }
+
     /// Leaves a topic out from now on.
     pub(super) fn leave_out(&self, topic: &str) {
         self.unfollow(topic);
@@ -148,23 +162,31 @@ impl<'a> Copier<'a> {
         self.runner.change(|pump| pump.unfollow(topic));
     }
 
-    pub(super) async fn read_groups(&self, require_stable: bool) -> Result<Groups> {
+    pub(super) async fn read_groups(&self, side: &Side, require_stable: bool) -> Result<Groups> {
         let selects = |name: &str| name != STATUS_GROUP && self.setup.options.selects_group(name);
-        Groups::read(&self.setup.source, selects, require_stable).await
+        Groups::read(side, selects, require_stable).await
     }
 
     async fn follow_source(&self) -> Result<Infallible> {
-        // The records do not wait for a coordinator.
-        self.tolerate("the search for topics", self.follow_topics().await)?;
+        let source = &self.setup.source;
+        // The records wait neither for a coordinator nor for all brokers.
+        self.follow_any_broker().await?;
         loop {
             let started = Instant::now();
             let read_ms = now_ms();
-            let groups = self.tolerate("reading the groups", self.read_groups(false).await)?;
+            // No failure of a group is a reason to stop copying records.
+            let groups = self.read_groups(source, false).await;
+            let groups = groups.map_err(|it| Failure::retry(it.message));
+            let groups = self.tolerate("reading the groups", groups)?;
             let changed = self.tolerate("the search for topics", self.follow_topics().await)?;
             if changed.is_some() {
                 self.setup.metrics.values().contact_ms = now_ms();
+            } else {
+                self.follow_any_broker().await?;
             }
-            if let (Some(groups), Some(_)) = (groups, changed)
+            // A mark would leave out a promoted topic, although a group may still write to it.
+            let is_complete = changed.is_some() && self.state.borrow().promoted.is_empty();
+            if let Some(groups) = groups.filter(|_| is_complete)
                 && let Some(mark) = self.runner.change(|pump| pump.mark(self.runner.now()))
             {
                 let marked = &mut self.state.borrow_mut().marked;
@@ -180,8 +202,21 @@ impl<'a> Copier<'a> {
 
     /// Gives the pump the source's current topics. Returns whether any were added or have grown.
     pub(super) async fn follow_topics(&self) -> Result<bool> {
-        let mut selected = topics::select(&self.setup.source, &self.setup.options).await?;
-        let known = Vec::from_iter(self.state.borrow().topics.keys().cloned());
+        let listed = topics::list_all(&self.setup.source).await?;
+        self.follow_listed(listed).await
+    }
+
+    /// Follows the topics that one broker knows. A mark could then leave out the newest.
+    async fn follow_any_broker(&self) -> Result {
+        let source = &self.setup.source;
+        let followed = async { self.follow_listed(topics::list(source).await?).await };
+        self.tolerate("the copy of new topics", followed.await)
+            .map(drop)
+    }
+
+    async fn follow_listed(&self, listed: Topics) -> Result<bool> {
+        let mut selected = topics::select_among(listed, &self.setup.options)?;
+        let known = self.topic_names();
         for name in known.iter().filter(|it| !selected.contains_key(*it)) {
             let text = format!("topic {name} was deleted on the source; its standby is kept");
             self.show(Event::Warning(text));
@@ -220,7 +255,7 @@ impl<'a> Copier<'a> {
     async fn adopt(&self, selected: &Topics) -> Result {
         let [source, target] = self.setup.sides();
         let mut plans = roles::plan(self.setup, selected).await?;
-        let names = ["cleanup.policy", "delete.retention.ms"];
+        let names = ["cleanup.policy", "delete.retention.ms", tiered::ENABLE];
         let configs = roles::configs(source, selected.keys(), &names).await?;
         topics::apply(target, &mut plans).await?;
         // Without a status, compacted partitions are compared, so the records need not wait for it.
@@ -237,9 +272,9 @@ impl<'a> Copier<'a> {
             let Some(configs) = configs.get(&plan.topic) else {
                 continue; // it was just deleted on the source
             };
-            let is_compacted = configs
-                .get(names[0])
-                .is_some_and(|it| it.contains("compact"));
+            let has = |name, word| configs.get(name).is_some_and(|it| it.contains(word));
+            // A tiered topic is never compacted, whatever the broker's default policy is.
+            let is_compacted = has(names[0], "compact") && !has(names[2], "true");
             let tombstone_ms = configs.get(names[1]).and_then(|it| it.parse().ok());
             let described = &selected[&plan.topic];
             let topic = roles::pumped(described, &plan.configs[SOURCE], is_compacted);
@@ -252,7 +287,6 @@ impl<'a> Copier<'a> {
 
     fn announce(&self, plan: &TopicPlan) {
         let (name, partitions) = (&plan.topic, count(plan.partitions, "partition"));
-        let is_known = self.state.borrow().topics.contains_key(name);
         match plan.action {
             Action::Create => self.show(Event::Note(format!(
                 "Created standby topic {name} with {partitions}."
@@ -262,9 +296,8 @@ impl<'a> Copier<'a> {
             }
             Action::Keep => {}
         }
-        for warning in plan.warnings.iter().filter(|_| !is_known) {
-            self.show(Event::Warning(warning.clone()));
-        }
+        let warnings = (!plan.warnings.is_empty()).then(|| plan.warnings.join("; "));
+        self.warn_once(&format!("topic {name}"), warnings);
     }
 
     fn follow(
@@ -325,7 +358,10 @@ impl<'a> Copier<'a> {
             ));
         }
         for name in promoted {
-            let text = format!("topic {name} has been promoted, and is no longer copied");
+            let text = format!(
+                "topic {name} has been promoted, and is no longer copied. Group offsets wait until \
+                 you restart the mirror without it, because a group may still write to it"
+            );
             self.show(Event::Warning(text));
         }
         Ok(())
@@ -353,7 +389,7 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Commits the offsets that differ from `committed`. Returns false if the mark is void.
+    /// Commits the offsets that differ from `committed`. Returns whether all groups have them.
     async fn commit_changes(
         &self,
         groups: Groups,
@@ -383,17 +419,14 @@ impl<'a> Copier<'a> {
         committed.retain(|group, _| {
             wanted.positions.contains_key(group) && !changes.contains_key(group)
         });
-        for (group, status) in group_offsets::commit(&self.setup.target, &changes).await? {
-            let text = format!("group {} {}", quoted(&group), status.describe());
-            self.warn_once(
-                &format!("group {group}"),
-                (!status.is_success()).then_some(text),
-            );
-            if status.is_success() {
-                committed.extend(changes.remove_entry(&group));
+        let failures = group_offsets::commit(&self.setup.target, &changes).await;
+        for (group, positions) in changes {
+            self.warn_once(&format!("group {group}"), failures.get(&group).cloned());
+            if !failures.contains_key(&group) {
+                committed.insert(group, positions);
             }
         }
-        Ok(true)
+        Ok(failures.is_empty())
     }
 
     async fn store_statuses(&self) -> Result<Infallible> {
@@ -429,7 +462,8 @@ impl<'a> Copier<'a> {
     async fn audit_doubts(&self) -> Result<Infallible> {
         loop {
             let started = Instant::now();
-            self.tolerate("the search for missed tombstones", self.audit().await)?;
+            let audited = self.audit(Duration::MAX).await;
+            self.tolerate("the search for missed tombstones", audited)?;
             self.runner.sleep(ROUND.max(started.elapsed())).await;
         }
     }
@@ -448,8 +482,8 @@ impl<'a> Copier<'a> {
         })
     }
 
-    /// Compares the partitions in doubt, once they have caught up.
-    pub(super) async fn audit(&self) -> Result {
+    /// Compares the partitions in doubt, once they have caught up. It waits at most `limit` for that.
+    pub(super) async fn audit(&self, limit: Duration) -> Result {
         let doubts = self.state.borrow().watch.doubts();
         if doubts.is_empty() {
             return Ok(());
@@ -462,7 +496,9 @@ impl<'a> Copier<'a> {
             self.has_synced(since, |id| doubts.contains_key(id))
                 .then_some(())
         };
-        self.runner.until(Duration::MAX, has_synced).await;
+        if self.runner.until(limit, has_synced).await.is_none() {
+            return Err(Failure::retry("a compacted partition does not catch up"));
+        }
         let subjects = doubts.keys().map(|id| (id.clone(), Subject::whole(true)));
         let comparison = compare::run(self.setup, &subjects.collect_btree(), &mut drop).await?;
         let mut differences = comparison.differences;

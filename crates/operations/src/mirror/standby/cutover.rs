@@ -2,7 +2,9 @@
 //!
 //! A source that has standby topics is first made a standby of the target. Its leaders then reject
 //! writes, so nothing that they have acknowledged can be missed, and a mirror in the other direction
-//! continues where this one ends. Any other source must have no producers, which is only checked.
+//! continues where this one ends. Its `standby.source` has a suffix until it is drained, so that a
+//! disaster before then leads to a fail-back. Any other source must have no producers, which is only
+//! checked.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,8 +18,9 @@ use serde::Serialize;
 use super::compare::{self, Subject};
 use super::copy::{Copier, within};
 use super::group_offsets::{self, Groups};
+use super::preconditions;
 use super::promotion::Standbys;
-use super::roles;
+use super::roles::{self, FENCED, PROMOTING};
 use super::status::{self, Status};
 use crate::mirror::clusters::Offsets;
 use crate::mirror::failure::{Failure, Result};
@@ -46,30 +49,69 @@ pub struct Switch {
 }
 
 pub(super) async fn run(copier: &Copier<'_>) -> Result<Switch> {
-    let source = &copier.setup.source;
-    let can_demote = roles::has_standby_topics(source).await?;
+    let can_demote = roles::has_standby_topics(&copier.setup.source).await?;
     if can_demote {
         leave_out_switched(copier, &reversed_sources(copier).await?).await?;
     }
+    let mut names = Vec::new();
     let mut is_demoted = false;
-    let switch = async {
+    let prepared = async {
         catch_up(copier).await?;
-        if can_demote {
-            is_demoted = true;
-            demote(copier, &reversed_sources(copier).await?).await?;
+        names = copier.topic_names();
+        if !can_demote {
+            return prepare(copier, None).await;
         }
-        finish(copier, can_demote).await
+        let reversed = reversed_sources(copier).await?;
+        preconditions::check_roles(copier, &reversed).await?;
+        is_demoted = true;
+        demote(copier, &reversed).await?;
+        prepare(copier, Some(&reversed)).await
     };
-    let result = copier.runner.during(switch).await;
-    result.map_err(|mut failure| {
-        if is_demoted {
-            let undo = "The source's topics now reject writes. Run the cutover again, or promote \
-                        them there to undo it.";
-            let advice = failure.advice.iter().map(String::as_str).chain([undo]);
-            failure.advice = Some(Vec::from_iter(advice).join(" "));
-        }
-        failure
+    let (cutover, groups) = match copier.runner.during(prepared).await {
+        Ok(prepared) => prepared,
+        Err(failure) => return Err(advise(copier, failure, &names, is_demoted).await),
+    };
+    let promoted_topics = promote(copier).await?;
+    // A running mirror may have committed older offsets before it noticed the promotion.
+    let failures = group_offsets::commit(&copier.setup.target, &groups.positions).await;
+    for why in failures.values() {
+        copier.show(Event::Warning(format!(
+            "{why}; the group may repeat some work"
+        )));
+    }
+    Ok(Switch {
+        cutover,
+        promoted_topics,
+        source_is_standby: can_demote,
     })
+}
+
+/// Completes the failure of a cutover of these topics, before their promotion.
+async fn advise(
+    copier: &Copier<'_>,
+    mut failure: Failure,
+    names: &[String],
+    is_demoted: bool,
+) -> Failure {
+    // Any advice to delete or to undo would be wrong after another command's promotion.
+    let roles = roles::sources(&copier.setup.target, names).await;
+    let mut roles = roles.into_iter().flatten();
+    if let Some((name, _)) =
+        roles.find(|(_, it)| it.as_ref().is_none_or(|it| it.ends_with(PROMOTING)))
+    {
+        return Failure::stop(
+            format!("another command has promoted topic {name} on the target"),
+            "Unless that was a cutover, swap the clusters and run this with --fail-back DIRECTORY, \
+             which saves the records that only the source has.",
+        );
+    }
+    if is_demoted {
+        let undo = "The source's topics now reject writes. Run the cutover again, or promote them \
+                    there to undo it.";
+        let advice = failure.advice.iter().map(String::as_str).chain([undo]);
+        failure.advice = Some(Vec::from_iter(advice).join(" "));
+    }
+    failure
 }
 
 /// The `standby.source` that makes a topic a standby of the target's, for each topic there.
@@ -137,9 +179,11 @@ fn stalled(copier: &Copier<'_>) -> Failure {
 
 /// The groups of the copied topics. Fails if any has members on the source.
 async fn stopped_groups(copier: &Copier<'_>, require_stable: bool) -> Result<Groups> {
-    let topics = copier.topics();
-    let mut groups = copier.read_groups(require_stable).await?;
-    groups.retain(|id| topics.binary_search_by(|it| it.name.cmp(&id.topic)).is_ok());
+    let ids = copier.partitions();
+    let mut groups = copier
+        .read_groups(&copier.setup.source, require_stable)
+        .await?;
+    groups.retain(|id| ids.contains(id));
     match groups.find_active(&copier.setup.source).await? {
         Some(group) => Err(Failure::stop(
             format!("group {} still has members on the source", quoted(&group)),
@@ -155,11 +199,14 @@ async fn catch_up(copier: &Copier<'_>) -> Result {
         schemas.check().await?;
     }
     copier.follow_topics().await?;
-    stopped_groups(copier, false).await?;
+    let groups = stopped_groups(copier, false).await?;
+    preconditions::check_policies(copier).await?;
+    preconditions::check_stale_offsets(copier, &groups).await?;
     let since = copier.runner.now();
     wait_for(copier, || copier.has_synced(since, |_| true).then_some(())).await?;
     copier.report()?;
-    copier.audit().await
+    preconditions::check_retention(copier, &groups).await?;
+    copier.audit(DRAIN_STALL).await
 }
 
 async fn demote(copier: &Copier<'_>, reversed: &BTreeMap<String, String>) -> Result {
@@ -167,7 +214,7 @@ async fn demote(copier: &Copier<'_>, reversed: &BTreeMap<String, String>) -> Res
     let mut topics = copier.topics();
     for topic in &mut topics {
         let gone = || Failure::retry(format!("topic {} was deleted on the target", topic.name));
-        topic.source = reversed.get(&*topic.name).ok_or_else(gone)?.as_str().into();
+        topic.source = format!("{}{FENCED}", reversed.get(&*topic.name).ok_or_else(gone)?).into();
     }
     let sources = topics
         .iter()
@@ -250,8 +297,12 @@ async fn verify(copier: &Copier<'_>) -> Result<Verified> {
         .require_equal(observer)
 }
 
-async fn finish(copier: &Copier<'_>, is_demoted: bool) -> Result<Switch> {
-    let [source, target] = copier.setup.sides();
+/// Does everything between the demotion and the promotion. `reversed` is set after a demotion.
+async fn prepare(
+    copier: &Copier<'_>,
+    reversed: Option<&BTreeMap<String, String>>,
+) -> Result<(Cutover, Groups)> {
+    let is_demoted = reversed.is_some();
     let groups = stopped_groups(copier, is_demoted).await?;
     let reached = drain(copier).await?;
     let ends = reached
@@ -262,65 +313,80 @@ async fn finish(copier: &Copier<'_>, is_demoted: bool) -> Result<Switch> {
     let verified = verify(copier).await?;
     check_unchanged(copier, &ends, &groups, is_demoted).await?;
     let groups = within(groups, &reached);
-    let mut statuses = group_offsets::commit(target, &groups.positions).await?;
-    if let Some((group, _)) = statuses.iter().find(|(_, it)| !it.is_success()) {
-        return Err(Failure::stop(
-            format!(
-                "group {} has members on the target, so its offsets cannot be set",
-                quoted(group)
-            ),
-            "Stop its consumers or leave it out with --exclude-groups, and run the cutover again.",
-        ));
+    let failures = group_offsets::commit(&copier.setup.target, &groups.positions).await;
+    if let Some(why) = failures.into_values().next() {
+        let advice =
+            "Fix that or leave the group out with --exclude-groups, and run the cutover again.";
+        return Err(Failure::stop(why, advice));
     }
     let schemas = match &copier.setup.schemas {
         Some(schemas) => Some(schemas.cut_over(&mut |event| copier.show(event)).await?),
         None => None,
     };
-    if is_demoted {
-        let now = Some(now_ms());
-        let status = |source_end| Status {
-            source_end,
-            synced_ms: now,
-            groups_ms: now,
-            checked_ms: now,
-        };
-        let statuses = ends.iter().map(|(id, end)| (id.clone(), status(*end)));
-        status::write(source, &statuses.collect_btree()).await?;
+    if let Some(reversed) = reversed {
+        confirm_standby(copier, &ends, reversed).await?;
     }
-    let promoted_topics = promote(copier).await?;
-    // A running mirror may have committed older offsets before it noticed the promotion.
-    group_offsets::commit(target, &groups.positions).await?;
-    statuses.extend(
-        groups
-            .share_groups
-            .into_iter()
-            .map(|it| (it, GroupStatus::ShareGroup)),
-    );
-    let groups = statuses
-        .into_iter()
-        .map(|(group, status)| GroupReport { group, status });
-    Ok(Switch {
-        cutover: Cutover {
-            verified,
-            groups: groups.collect(),
-            schemas,
-        },
-        promoted_topics,
-        source_is_standby: is_demoted,
-    })
+    let copied = groups.positions.keys().map(|it| (it, GroupStatus::Exact));
+    let shared = groups
+        .share_groups
+        .iter()
+        .map(|it| (it, GroupStatus::ShareGroup));
+    let reports = copied.chain(shared).map(|(group, status)| GroupReport {
+        group: group.clone(),
+        status,
+    });
+    let cutover = Cutover {
+        verified,
+        groups: reports.collect(),
+        schemas,
+    };
+    Ok((cutover, groups))
+}
+
+/// Makes the drained source a standby that a mirror may continue.
+async fn confirm_standby(
+    copier: &Copier<'_>,
+    ends: &Offsets,
+    reversed: &BTreeMap<String, String>,
+) -> Result {
+    let source = &copier.setup.source;
+    let now = Some(now_ms());
+    let status = |source_end| Status {
+        source_end,
+        synced_ms: now,
+        groups_ms: now,
+        checked_ms: now,
+    };
+    let statuses = ends.iter().map(|(id, end)| (id.clone(), status(*end)));
+    status::write(source, &statuses.collect_btree()).await?;
+    let names = copier.topic_names().into_iter();
+    let sources = names.map(|name| (name.clone(), Some(reversed[&name].clone())));
+    roles::assign(source, sources).await
 }
 
 async fn promote(copier: &Copier<'_>) -> Result<usize> {
     let target = &copier.setup.target;
-    let names = Vec::from_iter(copier.topics().iter().map(|it| it.name.to_string()));
+    let names = copier.topic_names();
     if names.is_empty() {
         return Ok(0);
     }
     let clients = (target.connection.clone(), target.admin.clone());
-    let promotion = Standbys::select(clients, &names, &[])
-        .await?
-        .promote()
-        .await?;
+    let promoted = async {
+        let standbys = Standbys::select(clients, &names, &[]).await?;
+        let mut promotion = standbys.fence().await?;
+        standbys.open(&mut promotion).await?;
+        Ok(promotion)
+    };
+    let promotion = promoted.await.map_err(|failure: Failure| {
+        let words = ["topic", "promote"]
+            .into_iter()
+            .chain(names.iter().map(String::as_str));
+        let command = target.connection.command(words);
+        Failure::stop(
+            failure.message,
+            format!("The target has everything. To finish, run: {command}"),
+        )
+    })?;
     for warning in promotion.warnings {
         copier.show(Event::Warning(warning));
     }

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::compare::{self, Subject};
 use super::group_offsets::Groups;
-use super::roles::{self, FAILING_BACK};
+use super::roles::{self, FENCED};
 use super::runner::Runner;
 use super::saving;
 use crate::mirror::failure::{Failure, Result};
@@ -37,6 +37,8 @@ pub enum Fate {
     Diverged,
     /// It is unchanged, because its cluster has no standby topics.
     Unchanged,
+    /// It is unchanged, because the promoted cluster has no such topic.
+    Uncopied,
 }
 
 /// The result for one topic.
@@ -71,7 +73,7 @@ pub(super) async fn run(
     observer: Observer<'_>,
 ) -> Result<Vec<FailedBack>> {
     let target = &setup.target;
-    let pairs = select(setup).await?;
+    let (pairs, uncopied) = select(setup).await?;
     saving::check_directory(directory)?;
     check_unused(setup, &pairs).await?;
     let can_demote = roles::has_standby_topics(target).await?;
@@ -86,11 +88,16 @@ pub(super) async fn run(
         ));
         intact = find_intact(setup, &pairs, observer).await?;
     }
-    let mut results = Vec::new();
+    let mut results = Vec::from_iter(uncopied.into_iter().map(|topic| FailedBack {
+        topic,
+        status: Fate::Uncopied,
+        saved_records: 0,
+        file: None,
+    }));
     for pair in &pairs {
         let topic = pair.topic.name.to_string();
         let (status, saved) = if intact.contains(&topic) {
-            let source = pair.topic.source.trim_end_matches(FAILING_BACK).to_owned();
+            let source = pair.topic.source.trim_end_matches(FENCED).to_owned();
             roles::assign(target, [(topic.clone(), Some(source))]).await?;
             (Fate::Standby, None)
         } else {
@@ -115,8 +122,8 @@ pub(super) async fn run(
     Ok(results)
 }
 
-/// The selected topics that the target has, but not as a standby.
-async fn select(setup: &Setup) -> Result<Vec<Pair>> {
+/// The selected topics that the target has, but not as a standby, and those that only it has.
+async fn select(setup: &Setup) -> Result<(Vec<Pair>, Vec<String>)> {
     let [source, target] = setup.sides();
     let selected: Topics = topics::select(source, &setup.options).await?;
     let existing = topics::list(target).await?;
@@ -125,9 +132,7 @@ async fn select(setup: &Setup) -> Result<Vec<Pair>> {
     let ours = roles::configs(source, names.iter().copied(), &wanted).await?;
     let mut pairs = Vec::new();
     for (name, theirs) in roles::configs(target, names.iter().copied(), &wanted).await? {
-        let is_due = theirs
-            .get(wanted[1])
-            .is_none_or(|it| it.ends_with(FAILING_BACK));
+        let is_due = theirs.get(wanted[1]).is_none_or(|it| it.ends_with(FENCED));
         let Some(ours) = ours.get(&name).filter(|_| is_due) else {
             continue;
         };
@@ -142,7 +147,7 @@ async fn select(setup: &Setup) -> Result<Vec<Pair>> {
         let compacts = |it: &BTreeMap<String, String>| {
             it.get(wanted[0]).is_some_and(|it| it.contains("compact"))
         };
-        let fenced = roles::source_of(&setup.owner.source, &selected[&name]) + FAILING_BACK;
+        let fenced = roles::source_of(&setup.owner.source, &selected[&name]) + FENCED;
         let mut topic = roles::pumped(
             &selected[&name],
             &fenced,
@@ -155,7 +160,8 @@ async fn select(setup: &Setup) -> Result<Vec<Pair>> {
             source_partitions,
         });
     }
-    Ok(pairs)
+    let is_uncopied = |it: &String| setup.options.selects_topic(it) && !selected.contains_key(it);
+    Ok((pairs, existing.into_keys().filter(is_uncopied).collect()))
 }
 
 /// Fails if clients use the target. With swapped addresses, this would stop the promoted cluster.

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use ottla_client::admin::{
-    Body, DescribeGroup, DescribeGroups, ListGroups, Operation, Request, Route,
+    Body, DescribeGroup, DescribeGroups, DescribeTopics, ListGroups, Operation, Request, Route,
 };
 use ottla_client::{Error, ErrorCode, TopicPartition};
-use ottla_machine::{CollectBTree, quoted};
+use ottla_machine::quoted;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -16,11 +16,12 @@ use ottla_protocol::messages::{
 };
 
 use crate::mirror::clusters::{CONCURRENT_CALLS, Side};
-use crate::mirror::failure::Result;
-use crate::mirror::groups::GroupStatus;
+use crate::mirror::failure::{Failure, Result};
 
-/// The most offsets in one commit, whose records must fit in a batch of `__consumer_offsets`.
-const OFFSETS_PER_COMMIT: usize = 1000;
+/// The most offsets in one commit, whose records must fit in a batch of `__consumer_offsets`. Each
+/// can have 4 KiB of metadata.
+const OFFSETS_PER_COMMIT: usize = 200;
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// A group's offset and metadata string in each partition.
 pub(super) type Positions = BTreeMap<TopicPartition, (i64, String)>;
@@ -138,6 +139,21 @@ impl Operation for CommitPositions {
     }
 }
 
+/// Fails if some groups have no coordinator. ListGroups omits those without an error.
+async fn check_coordinators(side: &Side) -> Result {
+    let topics = vec![OFFSETS_TOPIC.to_owned()];
+    // The topic may not exist yet, and few users may describe it.
+    let (found, _) = side.run(DescribeTopics { topics }).await?.split();
+    let mut partitions = found.values().flat_map(|it| &it.partitions);
+    match partitions.find(|it| it.leader.is_none()) {
+        Some(it) => Err(Failure::retry(format!(
+            "{}: {OFFSETS_TOPIC}-{} has no leader",
+            side.role, it.partition
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// The groups of a cluster at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Groups {
@@ -152,6 +168,7 @@ impl Groups {
         require_stable: bool,
     ) -> Result<Groups> {
         let mut listed = side.run(ListGroups::default()).await?;
+        check_coordinators(side).await?;
         listed.retain(|it| selects(&it.group));
         let shared = listed.extract_if(.., |it| it.group_type == "share");
         let mut groups = Groups {
@@ -194,11 +211,11 @@ impl Groups {
     }
 }
 
-/// Commits offsets. The coordinator rejects those of a group with members.
+/// Commits offsets. Returns a message for each group that fails, so that it blocks no other.
 pub(super) async fn commit(
     side: &Side,
     groups: &BTreeMap<String, Positions>,
-) -> Result<BTreeMap<String, GroupStatus>> {
+) -> BTreeMap<String, String> {
     let mut commits = Vec::new();
     for (group, positions) in groups {
         let positions = Vec::from_iter(positions.clone());
@@ -211,19 +228,24 @@ pub(super) async fn commit(
                 }),
         );
     }
-    let statuses = groups.keys().map(|it| (it.clone(), GroupStatus::Exact));
-    let mut statuses: BTreeMap<_, _> = statuses.collect_btree();
+    let mut failures = BTreeMap::new();
     for chunk in commits.chunks(CONCURRENT_CALLS) {
         let calls = Vec::from_iter(chunk.iter().map(|it| side.admin.run(it.clone())));
         for (commit, call) in chunk.iter().zip(calls) {
-            match call.await {
-                // A share group of the same name returns the second error.
-                Err(error) if error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound) => {
-                    statuses.insert(commit.group.clone(), GroupStatus::ActiveOnTarget);
-                }
-                result => side.check(result)?,
-            }
+            let Err(error) = call.await else {
+                continue;
+            };
+            // A share group of the same name returns the second error.
+            let why = match error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound) {
+                true => format!(
+                    "group {} has members on the {}, so its offsets cannot be set",
+                    quoted(&commit.group),
+                    side.role
+                ),
+                false => format!("{}: {error}", side.role),
+            };
+            failures.insert(commit.group.clone(), why);
         }
     }
-    Ok(statuses)
+    failures
 }

@@ -10,6 +10,7 @@ mod copy;
 mod cutover;
 mod fail_back;
 mod group_offsets;
+mod preconditions;
 mod promotion;
 mod roles;
 mod runner;

@@ -205,14 +205,18 @@ impl Standbys {
         Ok(promotion)
     }
 
-    /// Promotes the topics. After a failure, they reject mirrors and clients until it is repeated.
-    pub async fn promote(&self) -> Result<Promotion> {
+    /// Starts the promotion, and returns its report. The topics then reject mirrors and clients.
+    pub async fn fence(&self) -> Result<Promotion> {
         let fenced = self
             .sources
             .iter()
             .map(|(name, it)| (name.clone(), Some(format!("{it}{PROMOTING}"))));
         roles::assign(&self.side, fenced).await?;
-        let mut promotion = self.survey(PROMOTING).await?;
+        self.survey(PROMOTING).await
+    }
+
+    /// Makes the fenced topics writable, and completes the report, which no later run can repeat.
+    pub async fn open(&self, promotion: &mut Promotion) -> Result {
         roles::assign(&self.side, self.sources.keys().map(|it| (it.clone(), None))).await?;
         let is_writable = |it: &Progress| {
             it.obstacle
@@ -233,9 +237,9 @@ impl Standbys {
                 "{partitions} cannot take writes yet, such as {id}: {why}"
             ));
         }
-        self.forget_status(located.into_keys().collect(), &mut promotion)
+        self.forget_status(located.into_keys().collect(), promotion)
             .await;
-        Ok(promotion)
+        Ok(())
     }
 
     /// Deletes the status, which would otherwise look like a group that falls behind.

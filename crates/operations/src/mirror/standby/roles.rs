@@ -27,8 +27,8 @@ use crate::shell::quote;
 
 /// The suffix of a topic whose promotion has started.
 pub(super) const PROMOTING: &str = " (promoting)";
-/// The suffix of a former source that may have other records than its successor.
-pub(super) const FAILING_BACK: &str = " (failing back)";
+/// The suffix of a former source that may have records which its successor lacks.
+pub(super) const FENCED: &str = " (fenced)";
 
 /// The `standby.source` of a copy of this topic.
 pub(super) fn source_of(cluster_id: &str, topic: &TopicDescription) -> String {
@@ -198,6 +198,7 @@ pub(super) async fn plan(setup: &Setup, topics: &Topics) -> Result<Vec<TopicPlan
     let mut plans = topics::plan(setup.sides(), topics, &setup.options).await?;
     let existing = plans.iter().filter(|it| it.action != Action::Create);
     let mut sources = sources(&setup.target, existing.map(|it| &it.topic)).await?;
+    check_promotions(setup, &sources)?;
     for plan in &mut plans {
         let wanted = source_of(&setup.owner.source, &topics[&plan.topic]);
         let source = match (plan.action, sources.remove(&plan.topic)) {
@@ -223,32 +224,41 @@ pub(super) async fn plan(setup: &Setup, topics: &Topics) -> Result<Vec<TopicPlan
     Ok(plans)
 }
 
+/// Fails if the promotion of some topics has started on the target.
+fn check_promotions(setup: &Setup, sources: &BTreeMap<String, Option<String>>) -> Result {
+    let is_promoting =
+        |source: &Option<String>| source.as_ref().is_some_and(|it| it.ends_with(PROMOTING));
+    let promoting = sources.iter().filter(|(_, it)| is_promoting(it));
+    let names = Vec::from_iter(promoting.map(|(name, _)| name.as_str()));
+    let Some(first) = names.first() else {
+        return Ok(());
+    };
+    let command = (setup.target.connection).command(["topic", "promote"].iter().chain(&names));
+    Err(Failure::stop(
+        format!("topic {first} is being promoted on the target"),
+        format!("To finish that, run: {command}"),
+    ))
+}
+
 /// Returns the source that a topic has on the target, if that is the wanted one.
 fn check_source(setup: &Setup, topic: &str, found: Option<String>, wanted: &str) -> Result<String> {
     let cluster = format!("{}/", setup.owner.source);
     let Some(found) = found else {
         return Err(Failure::stop(
             format!("topic {topic} is writable on the target, and not a standby"),
-            "If clients have moved there, leave it out, or swap the clusters. If they have left it \
-             after a disaster, or it was created in advance, run this with --fail-back DIRECTORY.",
+            "If it was promoted there, the switch is done: leave it out, or swap the clusters. Only \
+             if clients have left the target after a disaster, or the topic was created there in \
+             advance, run this with --fail-back DIRECTORY.",
         ));
     };
     // The source had no topic ids when the standby was created.
     if found == wanted || found == format!("{cluster}{}", Uuid::ZERO) {
         return Ok(found);
     }
-    let (why, advice) = if found.ends_with(PROMOTING) {
-        let command = setup.target.connection.command(["topic", "promote", topic]);
-        (
-            "is being promoted on the target".to_owned(),
-            format!("To finish that, run: {command}"),
-        )
-    } else if found.ends_with(FAILING_BACK) {
-        let advice = "Run --fail-back again, and follow its advice.";
-        (
-            "has not finished its fail-back on the target".to_owned(),
-            advice.to_owned(),
-        )
+    let (why, advice) = if found.ends_with(FENCED) {
+        let why = "may have records on the target that the source lacks";
+        let advice = "Run this with --fail-back DIRECTORY, and follow its advice.";
+        (why.to_owned(), advice.to_owned())
     } else if found.starts_with(&cluster) {
         (
             "was recreated on the source".to_owned(),

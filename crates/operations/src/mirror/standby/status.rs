@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::group_offsets::{self, FetchPositions};
 use crate::mirror::clusters::Side;
 use crate::mirror::failure::{Failure, Result};
-use crate::mirror::groups::GroupStatus;
 
 /// The group whose offsets hold the status.
 pub const STATUS_GROUP: &str = "__ottla_standby";
@@ -62,11 +61,11 @@ pub(super) async fn write(side: &Side, statuses: &BTreeMap<TopicPartition, Statu
         (id.clone(), (status.source_end, metadata))
     });
     let groups = BTreeMap::from([(STATUS_GROUP.to_owned(), positions.collect_btree())]);
-    match group_offsets::commit(side, &groups).await?[STATUS_GROUP] {
-        GroupStatus::Exact => Ok(()),
-        _ => Err(Failure::retry(format!(
-            "{}: consumers use the group {STATUS_GROUP}, in which the mirror stores its status",
-            side.role
-        ))),
+    match group_offsets::commit(side, &groups)
+        .await
+        .remove(STATUS_GROUP)
+    {
+        Some(why) => Err(Failure::retry(why)),
+        None => Ok(()),
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Compaction removes a tombstone or a marker `delete.retention.ms` after it first sees it. A
 //! partition is *in doubt* if the pump has met compacted batches after lagging by half of that. The
-//! clock only decides when to look: a comparison then shows whether anything was missed.
+//! clock only decides when to look: a comparison then shows whether anything was missed. It also
+//! checks each gap that the pump has inferred from an empty fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,6 +31,7 @@ struct Watched {
     /// Whether the source's end is known.
     has_status: bool,
     compacted_fetches: u64,
+    skipped_ends: u64,
     is_in_doubt: bool,
 }
 
@@ -78,6 +80,7 @@ impl Watch {
             status,
             has_status: stored.is_some(),
             compacted_fetches: 0,
+            skipped_ends: 0,
             is_in_doubt,
         });
     }
@@ -138,6 +141,9 @@ impl Watch {
                     .get_mut(&id)
                     .expect("a pumped partition is watched");
                 if progress.compacted_fetches != watched.compacted_fetches {
+                    if !topic.is_compacted && watched.compacted_fetches == 0 {
+                        warnings.push(unexpected_gap(&id));
+                    }
                     watched.compacted_fetches = progress.compacted_fetches;
                     watched.is_in_doubt |=
                         is_overdue(&self.tombstone_ms, &id, &watched.status, now_ms);
@@ -185,6 +191,8 @@ impl Watched {
             self.status.source_end = end;
             self.has_status = true;
         }
+        self.is_in_doubt |= self.skipped_ends != progress.skipped_ends;
+        self.skipped_ends = progress.skipped_ends;
         self.status.synced_ms = synced_ms.or(self.status.synced_ms);
         if !self.is_in_doubt {
             self.status.checked_ms = synced_ms.or(self.status.checked_ms);
@@ -205,6 +213,13 @@ fn is_overdue(
             .is_none_or(|it| limit / 2 <= now_ms.saturating_sub(it))
     };
     tombstone_ms.get(&*id.topic).is_some_and(is_old)
+}
+
+fn unexpected_gap(id: &TopicPartition) -> String {
+    format!(
+        "{id} has offsets without records on the source, and so has its copy. Unless the topic was \
+         compacted earlier, the source's leader has lost them"
+    )
 }
 
 fn stopped(setup: &Setup, id: &TopicPartition, stop: &Stop) -> Failure {
