@@ -17,7 +17,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use crate::call::Message;
-use crate::chunk::{Chunk, Chunker, Unfit, complete_batches};
+use crate::chunk::{Chunk, Chunker, complete_batches};
 use crate::fingerprint::{Fingerprint, is_placeholder};
 use crate::marks::Marks;
 use crate::{Call, Pump, Response, Settings, Topic};
@@ -271,6 +271,15 @@ fn run_with_stalled_target(
     (pump, appends)
 }
 
+fn first_offset(request: &FetchRequest<'_>) -> i64 {
+    request.topics[0]
+        .partitions
+        .iter()
+        .next()
+        .unwrap()
+        .fetch_offset
+}
+
 fn log_of(high_watermark: i64, records: &[u8]) -> Parts {
     Parts {
         error_code: 0,
@@ -301,7 +310,7 @@ fn only_a_fetch_of_one_partition_shows_a_gap() {
 #[test]
 fn partition_has_one_append_in_flight() {
     let (_, appends) = run_with_stalled_target(|request| {
-        let offset = request.topics[0].partitions[0].fetch_offset;
+        let offset = first_offset(request);
         log_of(offset + 1, &batch(&[offset], b"v"))
     });
     assert_eq!(appends, [batch(&[0], b"v"), batch(&[0], b"v")]);
@@ -312,13 +321,10 @@ fn batch_of_a_later_epoch_remains_an_obstacle() {
     let mut later = batch(&[1], b"v").to_vec();
     later[15] = 7; // the leader epoch
     let log = [batch(&[0], b"v").to_vec(), later.clone()].concat();
-    let (pump, _) =
-        run_with_stalled_target(
-            |request| match request.topics[0].partitions[0].fetch_offset {
-                0 => log_of(2, &log),
-                _ => log_of(2, &later),
-            },
-        );
+    let (pump, _) = run_with_stalled_target(|request| match first_offset(request) {
+        0 => log_of(2, &log),
+        _ => log_of(2, &later),
+    });
     let obstacle = pump
         .partitions()
         .next()

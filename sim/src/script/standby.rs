@@ -29,4 +29,8 @@ pub struct Standby {
     pub skips_lost: bool,
     /// The pause between the transactions of a producer that writes to the standby topics, if any.
     pub writer_pause: Option<Nanos>,
+    /// The bytes per second that a mirror fetches. A low rate makes the responses too small for all
+    /// partitions.
+    #[serde(default)]
+    pub rate: Option<u64>,
 }

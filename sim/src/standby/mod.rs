@@ -117,6 +117,7 @@ impl Standbys {
         crate::faults::planted::plant(&mut fx, script);
         let settings = Settings {
             skips_lost: standby.skips_lost,
+            rate: standby.rate.and_then(std::num::NonZeroU64::new),
             switch: fx.switch(),
             ..Settings::default()
         };

@@ -76,5 +76,6 @@ pub(super) fn add(stream: &mut Stream, script: &mut Script) {
         skips_lost: stream.coin(),
         writer_pause: has_writer.then(|| stream.size(50 * MS, SECOND)),
         downtime: stream.within(0, 5 * SECOND),
+        rate: stream.one_in(3).then(|| stream.size(30_000, 300_000)),
     });
 }
