@@ -38,7 +38,8 @@ class StandbyPair(Pair):
 
         def is_copied() -> bool:
             assert mirror.poll() is None, self.logs[mirror].read_text()
-            return ends(self.target, name) == ends(self.source, name)
+            copied = ends(self.target, name)
+            return copied is not None and copied == ends(self.source, name)
         eventually(is_copied, f"the copy of {name}")
 
     def copy(self, *flags: object) -> None:
@@ -64,7 +65,7 @@ def ends(broker: Any, topic: str) -> dict[int, int] | None:
         return described and {it: consumer.get_watermark_offsets(TopicPartition(topic, it), 5)[1] for it in described.partitions}
     except KafkaException as error:
         assert error.args[0].code() in (KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError.LEADER_NOT_AVAILABLE, KafkaError.UNKNOWN_TOPIC_OR_PART,
-                                        KafkaError._UNKNOWN_PARTITION, KafkaError._TIMED_OUT, KafkaError._TRANSPORT)
+                                        KafkaError.OFFSET_NOT_AVAILABLE, KafkaError._UNKNOWN_PARTITION, KafkaError._TIMED_OUT, KafkaError._TRANSPORT)
         return None
     finally:
         consumer.close()
