@@ -87,6 +87,8 @@ fn report(promotion: &Promotion, cx: &Context) -> Result {
     ];
     cx.out
         .table(&Table::of(&promotion.partitions, header, |it| row(it)))?;
+    cx.out
+        .note("LAG omits the records that the source took after the mirror's last fetch.");
     promotion.warnings.iter().for_each(|it| cx.out.warn(it));
     let oldest = promotion
         .partitions

@@ -93,7 +93,6 @@ def test_standby(own: Callable[..., Any], authority: Authority, tmp_path: Path) 
             mirror.kill()
     assert "AUTHORIZATION_FAILED" in bob.error("topic", "promote", "orders")
     allow([target], "bob", Resource.TOPIC, "orders", "ALTER_CONFIGS")
-    allow([target], "bob", Resource.GROUP, "__ottla_standby", "DELETE")
     promotion = bob.run("topic", "promote", "orders")
     assert "Promoted 1 topic" in promotion.stdout and "warning" not in promotion.stderr
     assert new("consume", "orders", "--group", "billing", "--until", "end") == "b\nc\n"

@@ -84,7 +84,8 @@ def test_compaction_gaps_carry_over(pair: StandbyPair) -> None:
 def test_standby_rejects_writes_and_names_the_way_out(pair: StandbyPair) -> None:
     pair.old("produce", pair.topic, "-v", "a")
     pair.copy()
-    assert "ottla topic promote" in pair.new.error("produce", pair.topic, "-v", "local")
+    rejection = pair.new.error("produce", pair.topic, "-v", "local")
+    assert "ottla topic promote" in rejection and "No record was written" in rejection
     producer = transactional(pair.target, pair.topic)
     producer.begin_transaction()
     producer.produce(pair.topic, b"local")

@@ -76,7 +76,7 @@ def test_planned_switch_works_in_both_directions_without_copying_again(pair: Sta
         assert "promote" in it.old.error("produce", topic, "-v", "late")
         assert committed(it.target, group, topic) == {0: step + 1, 1: step}
         it.check_equal()
-    assert "Promoted 0 topics" in pair.cut_over()
+    assert "Nothing was promoted" in pair.cut_over()
 
 
 def test_planned_switch_loses_nothing_of_a_producer_that_keeps_writing(pair: StandbyPair) -> None:
@@ -130,9 +130,12 @@ def test_fail_back_saves_the_records_that_only_the_old_source_has(pair: StandbyP
 
     pair.source.start()
     assert "--fail-back" in back.failure(back.start())
+    assert "was last promoted on the target" in pair.old.error(*pair.command, "--fail-back", tmp_path / "saved")
+    back.old.run(*back.command, "--fail-back", tmp_path / "saved", code=1)
     results = back.old.json(*back.command, "--fail-back", tmp_path / "saved", code=1)
     assert [(it["topic"], it["status"], it["saved_records"]) for it in results[:2]] == [(topic, "diverged", 2), (intact, "standby", 0)]
     assert values(pair.source, topic) == [b"a", b"b", b"lost 1", b"lost 2"]
+    assert list((tmp_path / "saved").iterdir()) == [Path(results[0]["file"])]
     assert "may have records on the target that the source lacks" in back.failure(back.start())
     pair.new("produce", topic, "--json", stdin=Path(results[0]["file"]).read_bytes())
     pair.old("topic", "delete", topic, "--yes")
@@ -149,7 +152,9 @@ def test_fail_back_lists_a_topic_that_was_never_copied(pair: StandbyPair, back: 
     pair.promote()
     results = back.old.json(*back.command, "--fail-back", tmp_path / "saved")
     assert {it["topic"]: it["status"] for it in results} == {pair.topic: "standby", f"{pair.topic}-new": "uncopied"}
-    assert values(pair.source, f"{pair.topic}-new") == [b"late"]
+    pair.old("mirror", f"{pair.topic}-new", "--to", pair.target.address, "--keep-offsets", "--cutover")
+    assert "Promoted 2 topics" in back.cut_over()
+    assert values(pair.target, f"{pair.topic}-new") == [b"late"]
 
 
 def test_disaster_during_a_planned_switch_leads_to_a_fail_back(pair: StandbyPair, back: StandbyPair, tmp_path: Path) -> None:

@@ -27,7 +27,7 @@ use crate::reply::Stored;
 
 /// Errors that a broker returns only before it appends. After any other, the batch may be stored:
 /// even NOT_LEADER_OR_FOLLOWER can follow an append (KAFKA-13574).
-const BEFORE_APPEND: [ErrorCode; 24] = [
+const BEFORE_APPEND: [ErrorCode; 25] = [
     ErrorCode::ClusterAuthorizationFailed,
     ErrorCode::ConcurrentTransactions,
     ErrorCode::CoordinatorLoadInProgress,
@@ -44,6 +44,7 @@ const BEFORE_APPEND: [ErrorCode; 24] = [
     ErrorCode::NotCoordinator,
     ErrorCode::NotEnoughReplicas,
     ErrorCode::OutOfOrderSequenceNumber,
+    ErrorCode::PolicyViolation,
     ErrorCode::ProducerFenced,
     ErrorCode::RecordListTooLarge,
     ErrorCode::TopicAuthorizationFailed,

@@ -34,7 +34,7 @@ pub(super) fn run(
     if arguments.cutover {
         // It changes the topics of an Ottla source.
         source.check_writable()?;
-        return cut_over(&mirror, cx);
+        return cut_over(&mirror, target, cx);
     }
     let mut display = Display::new(cx);
     let failure = cx
@@ -43,7 +43,7 @@ pub(super) fn run(
     failure.map_or(Ok(()), |it| Err(it.into()))
 }
 
-fn cut_over(mirror: &StandbyMirror, cx: &Context) -> Result {
+fn cut_over(mirror: &StandbyMirror, target: &Cluster, cx: &Context) -> Result {
     let mut display = Display::new(cx);
     let switch = cx
         .interrupt()
@@ -55,6 +55,11 @@ fn cut_over(mirror: &StandbyMirror, cx: &Context) -> Result {
     };
     let switch = switch.ok_or_else(interrupted)??;
     cx.out.object(&switch)?;
+    if switch.promoted_topics == 0 {
+        return cx.out.line(format!(
+            "Nothing was promoted: no selected topic is a standby on {target}."
+        ));
+    }
     let topics = count(switch.promoted_topics, "topic");
     cx.out.line(format!("Promoted {topics} on the target."))?;
     if switch.source_is_standby {
@@ -96,7 +101,7 @@ fn fail_back(mirror: &StandbyMirror, directory: &Path, target: &Cluster, cx: &Co
     )?;
     for it in results.iter().filter(|it| it.status == Fate::Uncopied) {
         cx.out.warn(format!(
-            "only {target} has topic {}, which is unchanged. If you need it, copy it to the promoted cluster with `ottla mirror`",
+            "only {target} has topic {}, which is unchanged. To move it to the promoted cluster, mirror it from there with --keep-offsets --cutover",
             it.topic
         ));
     }

@@ -18,6 +18,7 @@ use super::group_offsets::Groups;
 use super::roles::{self, FENCED};
 use super::runner::Runner;
 use super::saving;
+use super::status::{STATUS_GROUP, read_promotions};
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::options::{Event, Observer};
 use crate::mirror::run::DRAIN_STALL;
@@ -79,6 +80,7 @@ pub(super) async fn run(
     let can_demote = roles::has_standby_topics(target).await?;
     let mut intact = BTreeSet::new();
     if can_demote {
+        check_direction(setup, &pairs).await?;
         let fenced = pairs
             .iter()
             .map(|it| (it.topic.name.to_string(), Some(it.topic.source.to_string())));
@@ -119,6 +121,13 @@ pub(super) async fn run(
             file,
         });
     }
+    if let Some(schemas) = &setup.schemas
+        && let Err(failure) = schemas.check().await
+    {
+        observer(Event::Warning(format!(
+            "{failure}. Do not append saved records that have such an id"
+        )));
+    }
     Ok(results)
 }
 
@@ -141,7 +150,8 @@ async fn select(setup: &Setup) -> Result<(Vec<Pair>, Vec<String>)> {
                 format!(
                     "topic {name} is a standby on the source, so no cluster would take its writes"
                 ),
-                "The source of a fail-back is the cluster that was promoted. Swap the addresses.",
+                "The source of a fail-back is the cluster that clients now use. Swap the addresses, \
+                 or run `ottla topic promote` on the source.",
             ));
         }
         let compacts = |it: &BTreeMap<String, String>| {
@@ -162,6 +172,28 @@ async fn select(setup: &Setup) -> Result<(Vec<Pair>, Vec<String>)> {
     }
     let is_uncopied = |it: &String| setup.options.selects_topic(it) && !selected.contains_key(it);
     Ok((pairs, existing.into_keys().filter(is_uncopied).collect()))
+}
+
+/// Fails if the target is the cluster that was promoted last, whose clients may only be idle.
+async fn check_direction(setup: &Setup, pairs: &[Pair]) -> Result {
+    let [source, target] = setup.sides();
+    let on_target = read_promotions(target).await?;
+    if on_target.is_empty() {
+        return Ok(());
+    }
+    let on_source = read_promotions(source).await?;
+    let mut names = pairs.iter().map(|it| &*it.topic.name);
+    let Some(name) = names.find(|it| on_source.get(*it) < on_target.get(*it)) else {
+        return Ok(());
+    };
+    let command = target.connection.command(["group", "delete", STATUS_GROUP]);
+    Err(Failure::stop(
+        format!("topic {name} was last promoted on the target, which this would make read-only"),
+        format!(
+            "Swap the addresses: --to must name the cluster that clients have left. If it does, \
+             first run: {command}"
+        ),
+    ))
 }
 
 /// Fails if clients use the target. With swapped addresses, this would stop the promoted cluster.

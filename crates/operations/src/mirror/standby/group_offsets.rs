@@ -33,7 +33,7 @@ fn check(code: i16, what: impl FnOnce() -> String) -> std::result::Result<(), Er
     }
 }
 
-/// Reads all offsets of a group.
+/// Reads all offsets of a group, also those that were committed as -1.
 pub(super) struct FetchPositions {
     pub group: String,
     /// Whether to wait for the transactions that replace one. That needs Kafka 2.5.
@@ -71,10 +71,8 @@ impl Operation for FetchPositions {
             for it in &topic.partitions {
                 let id = TopicPartition::new(&*topic.name, it.partition_index);
                 check(it.error_code, || id.to_string())?;
-                if 0 <= it.committed_offset {
-                    let metadata = it.metadata.as_deref().unwrap_or_default();
-                    output.insert(id, (it.committed_offset, metadata.to_owned()));
-                }
+                let metadata = it.metadata.as_deref().unwrap_or_default();
+                output.insert(id, (it.committed_offset, metadata.to_owned()));
             }
         }
         Ok(())
@@ -184,7 +182,8 @@ impl Groups {
                 })
             });
             for (listing, call) in chunk.iter().zip(Vec::from_iter(calls)) {
-                let positions = side.check(call.await)?;
+                let mut positions = side.check(call.await)?;
+                positions.retain(|_, (offset, _)| 0 <= *offset);
                 groups.positions.insert(listing.group.clone(), positions);
             }
         }

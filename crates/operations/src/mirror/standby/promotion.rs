@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_client::admin::{DeleteGroupOffsets, DescribePartitionProducers};
+use ottla_client::admin::DescribePartitionProducers;
 use ottla_client::{Admin, TopicPartition};
 use ottla_machine::CollectBTree;
 use ottla_protocol::standby::WRITABLE;
@@ -20,7 +20,7 @@ use ottla_standby::Progress;
 use serde::Serialize;
 
 use super::roles::{self, PROMOTING};
-use super::status::{STATUS_GROUP, Status, read_status};
+use super::status::{self, Status, read_status};
 use crate::connection::Connection;
 use crate::mirror::clusters::Side;
 use crate::mirror::failure::{Failure, Result};
@@ -237,21 +237,15 @@ impl Standbys {
                 "{partitions} cannot take writes yet, such as {id}: {why}"
             ));
         }
-        self.forget_status(located.into_keys().collect(), promotion)
-            .await;
-        Ok(())
-    }
-
-    /// Deletes the status, which would otherwise look like a group that falls behind.
-    async fn forget_status(&self, partitions: Vec<TopicPartition>, promotion: &mut Promotion) {
-        let group = STATUS_GROUP.to_owned();
-        let admin = self.side.admin.with_timeout(REPORT_WAIT);
-        if promotion.partitions.iter().any(|it| it.lag.is_some())
-            && let Err(error) = admin.run(DeleteGroupOffsets { group, partitions }).await
-        {
-            (promotion.warnings).push(format!(
-                "the mirror's status stays until it expires: {error}"
-            ));
+        let side = Side {
+            role: self.side.role,
+            connection: self.side.connection.clone(),
+            admin: self.side.admin.with_timeout(REPORT_WAIT),
+        };
+        if let Err(failure) = status::write_promotion(&side, located.into_keys()).await {
+            let text = format!("the time of the promotion is not stored: {failure}");
+            promotion.warnings.push(text);
         }
+        Ok(())
     }
 }

@@ -246,9 +246,9 @@ fn check_source(setup: &Setup, topic: &str, found: Option<String>, wanted: &str)
     let Some(found) = found else {
         return Err(Failure::stop(
             format!("topic {topic} is writable on the target, and not a standby"),
-            "If it was promoted there, the switch is done: leave it out, or swap the clusters. Only \
-             if clients have left the target after a disaster, or the topic was created there in \
-             advance, run this with --fail-back DIRECTORY.",
+            "If clients use it there, leave it out, or swap the clusters. If it was only created in \
+             advance, delete it there. If clients have left the target after a disaster, run this \
+             with --fail-back DIRECTORY.",
         ));
     };
     // The source had no topic ids when the standby was created.

@@ -136,12 +136,7 @@ pub(super) async fn save(
         };
         scan(setup, target, &ranges[1], note).await?;
     }
-    let path = directory.join(format!(
-        "{}-{}.jsonl",
-        &topic.name[..topic.name.len().min(200)],
-        now_ms()
-    ));
-    let mut file = SavedRecords::create(path)?;
+    let mut file = SavedRecords::create(directory, &topic.name)?;
     let visit = |it: &ConsumerRecord| {
         let is_replaced = key(it)
             .and_then(|key| replaced.get(&key))
@@ -163,9 +158,12 @@ pub(super) async fn save(
     file.finish()
 }
 
-/// A file that gets its name when it is complete and durable.
+/// A file that gets its name when it is complete and durable. The name has a digest of its records,
+/// so a second run leaves no second copy, and replaces no other records.
 struct SavedRecords {
-    path: PathBuf,
+    /// The path without the digest.
+    stem: PathBuf,
+    digest: u64,
     partial: PathBuf,
     writer: BufWriter<File>,
     line: Vec<u8>,
@@ -173,11 +171,13 @@ struct SavedRecords {
 }
 
 impl SavedRecords {
-    fn create(path: PathBuf) -> Result<SavedRecords> {
-        let partial = path.with_extension("partial");
+    fn create(directory: &Path, topic: &str) -> Result<SavedRecords> {
+        let name = &topic[..topic.len().min(200)];
+        let partial = directory.join(format!("{name}-{}.partial", now_ms()));
         let file = File::create_new(&partial).map_err(|it| cannot_write(&partial, &it))?;
         Ok(SavedRecords {
-            path,
+            stem: directory.join(name),
+            digest: 0,
             partial,
             writer: BufWriter::new(file),
             line: Vec::new(),
@@ -200,25 +200,29 @@ impl SavedRecords {
         write_json(&record, &mut self.line);
         self.line.push(b'\n');
         self.count += 1;
+        self.digest = hash((self.digest, &self.line));
         (self.writer.write_all(&self.line)).map_err(|it| cannot_write(&self.partial, &it))
     }
 
     fn finish(mut self) -> Result<Option<(PathBuf, u64)>> {
+        let mut path = self.stem.into_os_string();
+        path.push(format!("-{:016x}.jsonl", self.digest));
+        let path = PathBuf::from(path);
         let mut publish = || {
             if self.count == 0 {
                 return fs::remove_file(&self.partial);
             }
             self.writer.flush()?;
             self.writer.get_ref().sync_all()?;
-            fs::rename(&self.partial, &self.path)?;
+            fs::rename(&self.partial, &path)?;
             // The directory may be new too.
-            let path = fs::canonicalize(&self.path)?;
+            let path = fs::canonicalize(&path)?;
             path.ancestors()
                 .skip(1)
                 .take(2)
                 .try_for_each(|it| File::open(it)?.sync_all())
         };
-        publish().map_err(|it| cannot_write(&self.path, &it))?;
-        Ok((0 < self.count).then_some((self.path, self.count)))
+        publish().map_err(|it| cannot_write(&path, &it))?;
+        Ok((0 < self.count).then_some((path, self.count)))
     }
 }

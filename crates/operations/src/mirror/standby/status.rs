@@ -3,6 +3,8 @@
 //!
 //! The status is an offset of the group [`STATUS_GROUP`]: the source's end, with the rest as JSON in
 //! its metadata string. It is deleted with its topic, and no safety depends on it.
+//!
+//! A promotion replaces it with its own time and the offset -1, for which no tool reports a lag.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +12,10 @@ use ottla_client::{Admin, Error, TopicPartition};
 use ottla_machine::CollectBTree;
 use serde::{Deserialize, Serialize};
 
-use super::group_offsets::{self, FetchPositions};
+use super::group_offsets::{self, FetchPositions, Positions};
 use crate::mirror::clusters::Side;
 use crate::mirror::failure::{Failure, Result};
+use crate::units::now_ms;
 
 /// The group whose offsets hold the status.
 pub const STATUS_GROUP: &str = "__ottla_standby";
@@ -32,15 +35,25 @@ pub struct Status {
     pub checked_ms: Option<i64>,
 }
 
+/// What a promotion stores.
+#[derive(Serialize, Deserialize)]
+struct Promoted {
+    promoted_ms: i64,
+}
+
+fn fetch() -> FetchPositions {
+    FetchPositions {
+        group: STATUS_GROUP.to_owned(),
+        require_stable: false,
+    }
+}
+
 /// The status of each partition that has one.
 pub async fn read_status(
     admin: &Admin,
 ) -> std::result::Result<BTreeMap<TopicPartition, Status>, Error> {
-    let call = FetchPositions {
-        group: STATUS_GROUP.to_owned(),
-        require_stable: false,
-    };
-    let positions = admin.run(call).await?.into_iter();
+    let positions = admin.run(fetch()).await?.into_iter();
+    let positions = positions.filter(|(_, (offset, _))| 0 <= *offset);
     // An operator who resets all groups removes the metadata. The status is then unknown.
     let statuses = positions.filter_map(|(id, (source_end, metadata))| {
         let status: Status = serde_json::from_str(&metadata).ok()?;
@@ -60,7 +73,31 @@ pub(super) async fn write(side: &Side, statuses: &BTreeMap<TopicPartition, Statu
         let metadata = serde_json::to_string(status).expect("a status has only numbers");
         (id.clone(), (status.source_end, metadata))
     });
-    let groups = BTreeMap::from([(STATUS_GROUP.to_owned(), positions.collect_btree())]);
+    commit(side, positions.collect_btree()).await
+}
+
+/// The time of each topic's promotion, if that is still stored.
+pub(super) async fn read_promotions(side: &Side) -> Result<BTreeMap<String, i64>> {
+    let positions = side.run(fetch()).await?.into_iter();
+    let times = positions.filter_map(|(id, (_, metadata))| {
+        let promoted: Promoted = serde_json::from_str(&metadata).ok()?;
+        Some((id.topic.to_string(), promoted.promoted_ms))
+    });
+    Ok(times.collect_btree())
+}
+
+pub(super) async fn write_promotion(
+    side: &Side,
+    partitions: impl Iterator<Item = TopicPartition>,
+) -> Result {
+    let promoted_ms = now_ms();
+    let metadata = serde_json::to_string(&Promoted { promoted_ms }).expect("it has only a number");
+    let positions = partitions.map(|id| (id, (-1, metadata.clone())));
+    commit(side, positions.collect_btree()).await
+}
+
+async fn commit(side: &Side, positions: Positions) -> Result {
+    let groups = BTreeMap::from([(STATUS_GROUP.to_owned(), positions)]);
     match group_offsets::commit(side, &groups)
         .await
         .remove(STATUS_GROUP)
