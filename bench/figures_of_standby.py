@@ -10,6 +10,7 @@ import contextlib
 import json
 import multiprocessing
 import os
+import socket
 import statistics
 import subprocess
 import time
@@ -25,6 +26,7 @@ from stored_records import commit, committed
 ROUND_TRIP_SECONDS = 0.05
 PARTITIONS = 6
 PROMOTED_PARTITIONS = 1000
+QUEUED_RECORDS = 10_000
 SETTINGS = {"offsets.topic.num.partitions": "1"}
 MIRROR_MAKER_JARS = jvm.ROOT / ".cache" / "mirror-maker"
 MIRROR_MAKER = """
@@ -69,6 +71,11 @@ def proxy(port: int, to: int) -> None:
     asyncio.run(serve())
 
 
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 def ottla(*arguments: object) -> list[str]:
     return [str(Ottla.binary), *map(str, arguments)]
 
@@ -99,6 +106,8 @@ def produce(address: str, topic: str, megabytes_per_second: float) -> None:
     started, sent = time.monotonic(), 0
     while True:
         due = int((time.monotonic() - started) * megabytes_per_second * 1e6 / RECORD)
+        # After a pause, as while the JVM compiles, it must not overrun its queue.
+        due = min(due, sent + max(0, QUEUED_RECORDS - len(producer)))
         for number in range(sent, due):
             producer.produce(topic, os.urandom(RECORD // 2).hex(), partition=number % PARTITIONS)
         sent = due
@@ -183,13 +192,14 @@ def measure(directory: Path, rounds: int, seconds: float, megabytes_per_second: 
             stack.callback(node.start().kill)
         source.port = near
         stack.enter_context(beside(proxy, delayed, far))
+        wait_until(lambda: is_listening(delayed), "the proxy", 60, 0.1)
         for topic, mirror in mirrors.items():
             with source.connect() as raw:
                 raw.create(topic, PARTITIONS)
             command = mirror(directory, f"127.0.0.1:{delayed}", target.address, topic)
             with running(command, directory / f"{topic}.log") as process:
                 with target.connect() as raw:
-                    wait_until(lambda raw=raw, topic=topic: raw.topic(topic).error_code == 0, "the mirror's start", 120, 0.5)
+                    wait_until(lambda raw=raw, topic=topic: raw.topic(topic).error_code == 0, f"the start of {topic}", 120, 0.5)
                 with beside(produce, source.address, topic, megabytes_per_second):
                     results = follow(target, topic, process.pid, rounds, seconds)
                     if mirror is standby:
