@@ -131,10 +131,10 @@ def test_fail_back_saves_the_records_that_only_the_old_source_has(pair: StandbyP
     pair.source.start()
     assert "--fail-back" in back.failure(back.start())
     assert "was last promoted on the target" in pair.old.error(*pair.command, "--fail-back", tmp_path / "saved")
-    back.old.run(*back.command, "--fail-back", tmp_path / "saved", code=1)
     results = back.old.json(*back.command, "--fail-back", tmp_path / "saved", code=1)
     assert [(it["topic"], it["status"], it["saved_records"]) for it in results[:2]] == [(topic, "diverged", 2), (intact, "standby", 0)]
     assert values(pair.source, topic) == [b"a", b"b", b"lost 1", b"lost 2"]
+    back.old.run(*back.command, "--fail-back", tmp_path / "saved", code=1)
     assert list((tmp_path / "saved").iterdir()) == [Path(results[0]["file"])]
     assert "may have records on the target that the source lacks" in back.failure(back.start())
     pair.new("produce", topic, "--json", stdin=Path(results[0]["file"]).read_bytes())
