@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use ottla_record::NO_SEQUENCE;
+use ottla_record::{NO_SEQUENCE, copied};
 
 use crate::environment::storage::Storage;
 use crate::history::{Partition, Producer};
@@ -46,10 +46,11 @@ impl Oracle for Recovery {
             // Deleted offsets are not reused, even if only the checkpoint records them.
             let end = left.end.max(starts.get(&left.dir).copied().unwrap_or(0));
             // Coordinators append by themselves when members expire and transactions end.
-            let has_appended = replica.assigned.0 > end
-                && scene
-                    .ledger
-                    .has_internal_writes(replica.topic, replica.id.index);
+            let ledger = scene.ledger;
+            let is_internal = ledger.has_internal_writes(replica.topic, replica.id.index);
+            let appended = replica.assigned.0 - end;
+            // So does the leader of a promoted topic, once for each open transaction of the source.
+            let has_appended = 0 < appended && (is_internal || appended <= unended_copies(left));
             if replica.assigned.0 != end && !has_appended {
                 return fired!(
                     "{name}: the log ended at {end} before the restart, and at {} after it",
@@ -74,6 +75,16 @@ impl Oracle for Recovery {
         }
         Ok(())
     }
+}
+
+/// The number of copied producers whose last batch is no marker.
+fn unended_copies(log: &LogOnDisk) -> i64 {
+    let batches = log.batches.iter();
+    let last = BTreeMap::from_iter(batches.filter_map(|it| Some((it.producer?.id, it.control))));
+    let unended = last
+        .iter()
+        .filter(|(id, ends)| copied::is_producer_id(**id) && !**ends);
+    unended.count() as i64
 }
 
 /// The log before the restart, plus the batches whose headers recovery has restored.
