@@ -271,6 +271,11 @@ impl Ledger {
             || keyed.is_none_or(|keyed| keyed.newest > offset || !keyed.anywhere.is_empty())
     }
 
+    /// Notes that a producer outside the history adds a partition to its transaction.
+    pub fn add_to_transaction(&mut self, partition: (Arc<str>, i32)) {
+        self.added_to_transactions.insert(partition);
+    }
+
     /// Notes that a mirror may ask a standby partition to delete the records below an offset.
     pub fn give_up(&mut self, topic: Arc<str>, index: i32, before: i64) {
         let known = self.given_up.entry((topic, index)).or_insert(before);

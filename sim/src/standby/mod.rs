@@ -289,6 +289,12 @@ impl Standbys {
         self.mirrors.iter().flat_map(Mirror::pending_starts)
     }
 
+    /// The standby partition that a producer is adding to its transaction, or has added.
+    pub fn transacted(&self, around: &Surroundings<'_>) -> Option<(Arc<str>, i32)> {
+        let standby = self.producers.pair?.standby;
+        Some((around.name(standby).into(), standby.index))
+    }
+
     /// Checks the batches that a node has committed on this disk.
     pub fn on_committed(
         &mut self,

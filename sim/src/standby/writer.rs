@@ -55,7 +55,8 @@ pub(super) struct Producers {
     requests: u64,
     coordinator: NodeId,
     producer: (i64, i16),
-    pair: Option<Pair>,
+    /// The partitions whose standby is in its current transaction.
+    pub pair: Option<Pair>,
 }
 
 fn decode<'a, T>(

@@ -42,6 +42,9 @@ impl World {
             for (topic, index, start) in standbys.pending_starts() {
                 oracles.ledger.give_up(topic, index, start);
             }
+            if let Some(partition) = standbys.transacted(&around) {
+                oracles.ledger.add_to_transaction(partition);
+            }
         }
         if standbys.is_over() && standbys.has_reached_mark() {
             self.reached("a mirror reached a mark, and its topics were promoted");
