@@ -430,7 +430,8 @@ impl<'a> Copier<'a> {
     }
 
     async fn store_statuses(&self) -> Result<Infallible> {
-        let mut stored: BTreeMap<TopicPartition, i64> = BTreeMap::new();
+        let mut stored: BTreeMap<TopicPartition, (i64, bool)> = BTreeMap::new();
+        let essence = |it: &Status| (it.source_end, it.checked_ms.is_some());
         let mut refreshed = Instant::now();
         loop {
             self.runner.sleep(ROUND).await;
@@ -449,12 +450,12 @@ impl<'a> Copier<'a> {
             let changed: BTreeMap<_, _> = {
                 let state = self.state.borrow();
                 let changed = (state.watch.statuses())
-                    .filter(|(id, it)| stored.get(*id) != Some(&it.source_end));
+                    .filter(|(id, it)| stored.get(*id) != Some(&essence(it)));
                 changed.map(|(id, it)| (id.clone(), it)).collect_btree()
             };
             let result = status::write(&self.setup.target, &changed).await;
             if self.tolerate("storing the status", result)?.is_some() {
-                stored.extend(changed.into_iter().map(|(id, it)| (id, it.source_end)));
+                stored.extend(changed.into_iter().map(|(id, it)| (id, essence(&it))));
             }
         }
     }

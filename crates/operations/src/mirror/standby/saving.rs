@@ -200,7 +200,8 @@ impl SavedRecords {
         write_json(&record, &mut self.line);
         self.line.push(b'\n');
         self.count += 1;
-        self.digest = hash((self.digest, &self.line));
+        // The order of the partitions differs between runs.
+        self.digest = self.digest.wrapping_add(hash(&self.line));
         (self.writer.write_all(&self.line)).map_err(|it| cannot_write(&self.partial, &it))
     }
 

@@ -101,7 +101,7 @@ impl Watch {
         for (id, number) in doubts {
             if let Some(it) = self.partitions.get_mut(id) {
                 it.is_in_doubt = it.compacted_fetches != *number;
-                it.status.checked_ms = Some(checked_ms);
+                it.status.checked_ms = (!it.is_in_doubt).then_some(checked_ms);
             }
         }
     }
@@ -191,8 +191,12 @@ impl Watched {
             self.status.source_end = end;
             self.has_status = true;
         }
-        self.is_in_doubt |= self.skipped_ends != progress.skipped_ends;
-        self.skipped_ends = progress.skipped_ends;
+        if self.skipped_ends != progress.skipped_ends {
+            self.skipped_ends = progress.skipped_ends;
+            self.is_in_doubt = true;
+            // The next mirror has the same doubt, if this one ends before its comparison.
+            self.status.checked_ms = None;
+        }
         self.status.synced_ms = synced_ms.or(self.status.synced_ms);
         if !self.is_in_doubt {
             self.status.checked_ms = synced_ms.or(self.status.checked_ms);
