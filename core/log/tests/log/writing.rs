@@ -147,8 +147,9 @@ fn segment_ms_rolls_at_the_next_append() {
         world
             .append(plain(1, 10, 990_000 + ts), 0)
             .expect("appended");
+        // Only a segment that exists rolls by age.
+        world.run();
     }
-    world.run();
     let names = world.disk.names("t-0");
     assert!(
         names.contains(&"00000000000000000002.log".to_owned()),
