@@ -1,6 +1,7 @@
 """Random pipelines of persistent queries, with their input and the result that a model computes for it.
 
 Every record has a time of its own. So a table is a function of time, and a stream row joins the table's row at its time.
+A join that is created later gives the older stream rows the table as of its statement.
 """
 
 import random
@@ -30,6 +31,9 @@ class Relation:
     statement: str
     rows: Callable[[int], Rows]
     sources: list["Relation"] = field(default_factory=list)
+    # The number of events before its statement.
+    created: int = 0
+    partitions: int = 2
 
 
 class Pipeline:
@@ -44,6 +48,10 @@ class Pipeline:
             self.random.choice([self._filter, self._aggregate, self._aggregate, self._regroup, self._join_tables, self._look_up])()
         self._look_up()
         self._aggregate()
+
+    def created_at(self, time: int) -> list[Relation]:
+        """The queries whose statements directly follow the event of this time."""
+        return [it for it in self.queries if it.created == time]
 
     def result(self, relation: Relation) -> list[tuple[str, int]]:
         """All rows of a stream, or the last rows of a table, sorted."""
@@ -71,11 +79,15 @@ class Pipeline:
         found = [it for it in self.inputs + self.queries if it.kind == kind and it is not unless]
         return self.random.choices(found, [3 ** index for index in range(len(found))])[0]
 
-    def _add(self, kind: str, select: str, rows: Callable[[int], Rows], *sources: Relation) -> None:
-        name = f"{self.prefix}Q{len(self.queries)}"
-        # A join that is created after its input would otherwise start from the latest rows of its table, as it should.
-        statement = f"CREATE {kind} {name} WITH (PARTITIONS={self.random.randint(1, 2)}, PRELOAD=false) AS {select};"
-        self.queries.append(Relation(name, kind, statement, rows, list(sources)))
+    def _creation(self) -> int:
+        """The time of the next statement. Some follow a part of the input, but never all of it."""
+        last = self.queries[-1].created if self.queries else 0
+        return self.random.choice([last, last, self.random.randrange(last, len(self.events))])
+
+    def _add(self, kind: str, select: str, rows: Callable[[int], Rows], *sources: Relation, created: int | None = None, options: str = "") -> None:
+        name, partitions = f"{self.prefix}Q{len(self.queries)}", self.random.randint(1, 2)
+        statement = f"CREATE {kind} {name} WITH (PARTITIONS={partitions}{options}) AS {select};"
+        self.queries.append(Relation(name, kind, statement, rows, list(sources), self._creation() if created is None else created, partitions))
 
     def _filter(self) -> None:
         source = self._pick(self.random.choice(["STREAM", "TABLE"]))
@@ -117,12 +129,15 @@ class Pipeline:
         self._join(self._pick("STREAM"), self._pick("TABLE"))
 
     def _join(self, left: Relation, right: Relation) -> None:
-        is_outer = self.random.random() < 0.5
+        is_outer, created = self.random.random() < 0.5, self._creation()
+        # Without PRELOAD, a late join would need the versions from before its statement.
+        preloads = 0 < created or self.random.random() < 0.5
 
         def rows(time: int) -> Rows:
             own = left.rows(time)
-            table = right.rows(time) if own else {}
+            table = right.rows(max(time, created) if left.kind == "STREAM" else time) if own else {}
             return {key: value + 3 * table.get(key, 0) for key, value in own.items() if is_outer or key in table}
 
         join = f"{left.name} l {'LEFT' * is_outer} JOIN {right.name} r ON l.k = r.k"
-        self._add(left.kind, f"SELECT l.k AS k, l.v + 3 * COALESCE(r.v, 0) AS v FROM {join}", rows, left, right)
+        self._add(left.kind, f"SELECT l.k AS k, l.v + 3 * COALESCE(r.v, 0) AS v FROM {join}", rows, left, right,
+                  created=created, options=f", PRELOAD={preloads}")

@@ -83,8 +83,8 @@ pub struct Query {
     /// name. A record of version 1 has none, and its query takes the ends when it first runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub start_offsets: BTreeMap<String, StartOffsets>,
-    /// The end of each joined table's topic at `preload_until_ms`, by the topic's name. `PRELOAD`
-    /// takes the records before it, whatever their times are.
+    /// The end of each table's topic at the statement, by the topic's name. `PRELOAD` takes the
+    /// records before it, whatever their times are. Of the later ones, compaction must remove none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub table_ends: BTreeMap<String, StartOffsets>,
     /// The topics in `table_ends` for which no query had input left to process. `PRELOAD` takes
@@ -112,6 +112,9 @@ pub struct StartOffsets {
     pub topic_id: String,
     /// The offset of each partition. That of a later partition is 0.
     pub offsets: Vec<i64>,
+    /// The wall clock of the statement. Releases up to 0.3.0 stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_ms: Option<i64>,
 }
 
 /// A record of the catalog topic.
@@ -281,6 +284,11 @@ impl Query {
     pub fn looks_up(&self) -> bool {
         let has = |kind| self.sources.iter().any(|it| it.kind == kind);
         has(Kind::Stream) && has(Kind::Table)
+    }
+
+    /// The sources whose records cause its output. A table in a join with a stream is not one.
+    pub fn causes(&self) -> impl Iterator<Item = &Relation> {
+        (self.sources.iter()).filter(|it| it.kind == self.sources[0].kind)
     }
 
     /// The options of an Iceberg sink, to change them.
@@ -554,6 +562,26 @@ impl Catalog {
             }
         }
         false
+    }
+
+    /// The queries that write a topic.
+    pub fn writers_of<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a Query> {
+        self.queries().filter(move |it| it.output.topic == topic)
+    }
+
+    /// These relations, and those whose records cause their rows through any number of queries.
+    pub fn lineage<'a>(&'a self, relations: &'a [Relation]) -> Vec<&'a Relation> {
+        let mut found: Vec<&Relation> = relations.iter().collect();
+        let mut next = 0;
+        while let Some(&relation) = found.get(next) {
+            next += 1;
+            for cause in self.writers_of(&relation.topic).flat_map(Query::causes) {
+                if !found.contains(&cause) {
+                    found.push(cause);
+                }
+            }
+        }
+        found
     }
 
     /// Like `users`, for the relation with this exact name, if there is one.

@@ -108,9 +108,9 @@ pub struct QueryOptions {
     pub preload: bool,
     /// The session's `auto.offset.reset` when the query was created.
     pub start: Start,
-    /// The wall clock of the statement that created a join of a stream with a table. `PRELOAD`
-    /// ends at a newer row that was written later, so the result is the same however late a worker
-    /// starts the query.
+    /// For a join of a stream with a table: the greatest event time of the table's input at the
+    /// statement, or else its wall clock. `PRELOAD` ends at a newer row that was written later, so
+    /// the result is the same however late a worker starts the query.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preload_until_ms: Option<i64>,
 }

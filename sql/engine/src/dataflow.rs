@@ -333,6 +333,12 @@ impl Dataflow {
         self.merge.rules.iter().any(|it| it.needs_horizon)
     }
 
+    /// Whether its result, or that of a later query, depends on the order of rows from different
+    /// partitions. It then needs a horizon even if no query writes its sources.
+    pub fn needs_fresh_ends(&self) -> bool {
+        self.merge.rules.iter().any(|it| it.needs_fresh_ends)
+    }
+
     /// Holds back the rows from an offset on, and with them all later rows of the merge. Move it
     /// once the ends in `set_progress` include all that the writers make of the input that existed
     /// with those rows. `None` means that no ends have done so yet, so `PRELOAD` cannot finish.

@@ -5,13 +5,11 @@
 //! writer's record conflicts with it, the statement starts again on the newer catalog.
 
 use ottla_client::ErrorCode;
-use ottla_client::admin::{DeleteTopic, TopicDescription};
-use ottla_operations::units::now_ms;
+use ottla_client::admin::DeleteTopic;
 use ottla_sql_dialect::{
-    Catalog, Change, Control, Declare, Destination, DropObject, Edit, Kind, Name, Persist, Query,
-    Relation, Sink, Start, StartOffsets, Statement, StreamingPlan,
+    Catalog, Change, Control, Declare, Destination, DropObject, Edit, Name, Persist, Query,
+    Relation, Sink, Start, Statement, StreamingPlan,
 };
-use ottla_sql_engine::Disorder;
 use ottla_sql_formats::{Decoder, Encoder, Part};
 use ottla_sql_sink::iceberg::TableLayout;
 
@@ -22,8 +20,7 @@ use crate::replacement::Replacer;
 use crate::service::Service;
 use crate::status::{QueryState, QueryStatus};
 use crate::task::Task;
-use crate::writers::{Reported, Writers};
-use crate::{reader, relation_topic, reset};
+use crate::{pipeline, relation_topic, reset, start};
 
 /// Each conflict means that another statement has succeeded, so few attempts are enough.
 const MAX_ATTEMPTS: usize = 5;
@@ -198,7 +195,7 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     }
     let is_new = catalog.queries().all(|it| it.id != query.id);
     if is_new {
-        fix_start(task, catalog, query, &topics).await?;
+        start::fix(task, catalog, query, &topics).await?;
     }
     let object = match &statement.into {
         Destination::New(kind) => {
@@ -226,8 +223,7 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     };
     task.warn([taken.warning, loss_warning].into_iter().flatten())
         .await?;
-    task.warn(held_rows(&replacer(task)?, catalog, query))
-        .await?;
+    pipeline::prepare(task, catalog, query, &plan).await?;
     let name = query.name.clone();
     let id = query.id.clone();
     if catalog.has_already(&change) && !may_have_failed(task, &id).await? {
@@ -251,74 +247,6 @@ fn register(task: &Task, plan: &StreamingPlan) -> Result {
     Ok(encoder.map_err(Error::invalid)?.register()?)
 }
 
-/// A worker may start the query much later, so the statement decides what `latest` means, and which
-/// rows `PRELOAD` takes.
-async fn fix_start(
-    task: &Task,
-    catalog: &Catalog,
-    query: &mut Query,
-    topics: &[TopicDescription],
-) -> Result {
-    let preloads = query.options.preload && query.looks_up();
-    for (source, topic) in query.sources.iter().zip(topics) {
-        let mut has_writer = false;
-        let all = match source.kind {
-            Kind::Stream if query.options.start == Start::Latest => &mut query.start_offsets,
-            Kind::Table if preloads => {
-                has_writer = catalog.queries().any(|it| it.output.topic == topic.name);
-                let is_complete = match has_writer {
-                    true => match has_all_results(task, catalog, source).await {
-                        Err(error) if error.kind == ErrorKind::Denied => false,
-                        result => result?,
-                    },
-                    false => true,
-                };
-                if is_complete {
-                    query.complete_tables.push(topic.name.clone());
-                }
-                &mut query.table_ends
-            }
-            _ => continue,
-        };
-        let offsets = if has_writer {
-            // A writer can report a commit before the last stable offset has passed it.
-            reader::high_watermarks(&task.cluster, topic).await?
-        } else {
-            let stored = reader::stored_offsets(&task.cluster, topic).await?;
-            stored.iter().map(|it| it.end).collect()
-        };
-        let topic_id = topic.id.clone();
-        all.insert(topic.name.clone(), StartOffsets { topic_id, offsets });
-    }
-    query.options.preload_until_ms = preloads.then(now_ms);
-    Ok(())
-}
-
-/// Whether the queries that derive a table have committed their results for all existing input.
-/// The reports are older than the ends that they are compared with, so `true` is certain.
-async fn has_all_results(task: &Task, catalog: &Catalog, table: &Relation) -> Result<bool> {
-    let mut statuses = QueryStatus::read_all(&task.cluster).await?;
-    let mut writers = Writers::default();
-    for query in catalog.queries() {
-        let reported = Reported {
-            offsets: statuses.remove(&query.id).and_then(|it| it.input_offsets),
-            ..Reported::default()
-        };
-        writers.add(query, reported);
-    }
-    for upstream in writers.upstream([table]) {
-        // A deleted topic has no unread records.
-        let Some(topic) = task.cluster.describe(upstream.topic).await? else {
-            continue;
-        };
-        let ends = reader::high_watermarks(&task.cluster, &topic).await?;
-        if upstream.laggard(&topic.id, &ends, now_ms()).is_some() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
 /// Replacing a failed query with itself starts it again.
 async fn may_have_failed(task: &Task, id: &str) -> Result<bool> {
     match QueryStatus::read_all(&task.cluster).await {
@@ -326,36 +254,6 @@ async fn may_have_failed(task: &Task, id: &str) -> Result<bool> {
         Err(error) if error.kind == ErrorKind::Denied => Ok(true),
         Err(error) => Err(error),
     }
-}
-
-/// A warning if a join of a stream with a table starts to wait for an earlier query's held rows.
-fn held_rows(replacer: &Replacer, catalog: &Catalog, query: &Query) -> Option<String> {
-    let waits = |it: &Query| it.looks_up() && it.old_semantics().is_none();
-    if !waits(query) || catalog.queries().any(|it| it.id == query.id && waits(it)) {
-        return None;
-    }
-    let mut writers = Writers::default();
-    for it in catalog.queries() {
-        writers.add(it, Reported::default());
-    }
-    let upstream = writers.upstream(&query.sources);
-    let direct = query.sources.iter().map(|it| it.topic.as_str());
-    let topics: Vec<&str> = direct.chain(upstream.iter().map(|it| it.topic)).collect();
-    let earlier = catalog
-        .queries()
-        .filter(|it| topics.contains(&it.output.topic.as_str()));
-    // A query that cannot be compiled reports that in its own status.
-    let delays = earlier.filter_map(|it| {
-        let dataflow = replacer.compile_as(it, it.semantics).ok()?;
-        Some((dataflow.output_time(&Disorder::NEW).delay_ms, &it.name))
-    });
-    let (delay_ms, holder) = delays.max().filter(|it| 0 < it.0)?;
-    Some(format!(
-        "{} waits for the rows that query {holder} holds back, which can delay its results by {} \
-         seconds of event time: a shorter GRACE PERIOD in {holder} reduces that",
-        query.name,
-        (delay_ms as u64).div_ceil(1000)
-    ))
 }
 
 /// A warning if a new `INSERT INTO` may write rows that its target already has.

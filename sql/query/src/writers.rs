@@ -65,7 +65,7 @@ struct Writer {
     state: QueryState,
     time: Option<OutputTime>,
     offsets: Option<InputOffsets>,
-    /// The topics whose records cause its output. Those of a table in a join with a stream do not.
+    /// The topics of `Query::causes`.
     inputs: Vec<String>,
     /// The `TIMESTAMP` columns of its sources.
     time_columns: Vec<String>,
@@ -105,7 +105,6 @@ impl Writers {
         if 1 < query.sources.len() {
             (self.joined).extend(query.sources.iter().map(|it| it.topic.clone()));
         }
-        let causes = (query.sources.iter()).filter(|it| it.kind == query.sources[0].kind);
         let writer = Writer {
             name: query.name.clone(),
             state: if query.paused {
@@ -115,7 +114,7 @@ impl Writers {
             },
             time: reported.time,
             offsets: reported.offsets,
-            inputs: causes.map(|it| it.topic.clone()).collect(),
+            inputs: query.causes().map(|it| it.topic.clone()).collect(),
             time_columns: time_columns(query).cloned().collect(),
             writes_row_time: writes_row_time(query),
         };
@@ -126,6 +125,11 @@ impl Writers {
     /// Whether a query writes the relation's topic.
     pub fn writes(&self, relation: &Relation) -> bool {
         !self.of(relation).is_empty()
+    }
+
+    /// Whether a relation's rows have the event times of the input of its writers.
+    pub fn keep_time_of(&self, relation: &Relation) -> bool {
+        (self.of(relation).iter()).all(|it| it.shares_time_with(relation))
     }
 
     /// The promise for a query that reads this relation.

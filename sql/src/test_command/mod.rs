@@ -7,6 +7,7 @@
 mod assertions;
 mod command;
 mod failure;
+mod preload;
 mod query;
 mod report;
 mod sandbox;

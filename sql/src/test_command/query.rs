@@ -41,6 +41,22 @@ impl Environment {
         }
     }
 
+    /// The end of each partition of a topic.
+    pub(super) fn ends(&self, topic: &str) -> Vec<i64> {
+        let ends = self.topics.ends(topic).into_iter();
+        ends.map(|it| it as i64).collect()
+    }
+
+    /// Whether the queries that derive these relations have processed all their input.
+    pub(super) fn has_all_results<'a>(
+        &self,
+        writers: &Writers,
+        relations: impl IntoIterator<Item = &'a Relation>,
+    ) -> bool {
+        let laggard = |it: &Upstream<'_>| it.laggard(it.topic, &self.ends(it.topic), self.now_ms);
+        (writers.upstream(relations).iter()).all(|it| laggard(it).is_none())
+    }
+
     /// Starts the Python functions among these.
     pub(super) fn start(&self, functions: &mut Functions) -> Outcome {
         let never: Cancel = Arc::new(|| false);
@@ -169,6 +185,12 @@ impl RunningQuery {
         for (id, (start, next)) in &mut self.offsets {
             self.dataflow.add_partition(*id);
             *next = self.dataflow.offset(*id).map_or(*start, |it| it as usize);
+            let topic = &self.dataflow.sources()[id.source].relation.topic;
+            if let Some(ends) = self.query.table_ends.get(topic) {
+                let end = ends.offsets.get(id.partition as usize).map_or(0, |it| *it);
+                let was_complete = self.query.complete_tables.contains(topic);
+                self.dataflow.set_end_at_creation(*id, end, was_complete);
+            }
         }
         Ok(())
     }
@@ -198,14 +220,7 @@ impl RunningQuery {
 
     /// Whether it is paused, or is a join that waits for an earlier query to read its input.
     fn is_stopped(&self, writers: &Writers, env: &Environment) -> bool {
-        let is_behind = |upstream: &Upstream<'_>| {
-            let ends = env.topics.ends(upstream.topic).into_iter();
-            let ends: Vec<i64> = ends.map(|it| it as i64).collect();
-            upstream
-                .laggard(upstream.topic, &ends, env.now_ms)
-                .is_some()
-        };
-        let waits = || writers.upstream(&self.query.sources).iter().any(is_behind);
+        let waits = || !env.has_all_results(writers, &self.query.sources);
         self.query.paused || (self.dataflow.needs_horizon() && waits())
     }
 

@@ -18,6 +18,7 @@ use ottla_sql_query::{Python, Writers};
 use super::assertions::{self, Expected, check_definition};
 use super::command::{Command, Pace};
 use super::failure::{Failure, Outcome};
+use super::preload;
 use super::query::{Environment, RunningQuery, output_of};
 use super::script::Test;
 use super::steps::{self, Step};
@@ -239,6 +240,9 @@ impl Sandbox {
         {
             let taken = self.env.replacer().take_state(&self.catalog, query);
             taken.map_err(Failure::error)?;
+            if self.catalog.queries().all(|it| it.id != query.id) {
+                preload::fix(&self.catalog, &self.writers(), query, &self.env)?;
+            }
         }
         Ok(change)
     }

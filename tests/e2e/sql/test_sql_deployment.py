@@ -60,7 +60,8 @@ def test_output_topics_keep_rows_for_as_long_as_their_sources(service: Service, 
         INSERT INTO q0 SELECT * FROM yearly""")
     for n, case in enumerate(cases):
         assert configs(service, f"{name}-{n}", "cleanup.policy", "retention.ms", "retention.bytes") == [str(it) for it in case[3:]], case
-    short, target = result.stderr.splitlines()
+    versions, short, target = result.stderr.splitlines()
+    assert f"compaction of topic {name}-table can remove versions" in versions
     assert f"topic {name}-short deletes records after" in short and f"topic {name}-0 deletes records after" in target
 
 

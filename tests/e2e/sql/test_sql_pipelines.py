@@ -12,8 +12,10 @@ from sql import append, fill, offline, record
 from sql_pipelines import KEYS, Event, Pipeline, Relation
 from sql_workers import BROKER_SETTINGS, QUICK_FAILOVER, Service
 
-SETTINGS = BROKER_SETTINGS
+SETTINGS = {**BROKER_SETTINGS, "log.cleaner.backoff.ms": "50"}
 JSON = "VALUE_FORMAT='JSON'"
+EAGER_COMPACTION = {"cleanup_policy": "compact", "segment_ms": 1, "min_cleanable_dirty_ratio": 0}
+OLD_MS = time.time_ns() // 1_000_000 - 30 * 86_400_000
 
 
 @pytest.fixture
@@ -26,17 +28,28 @@ def value(event: Event) -> dict[str, int] | None:
     return None if event.value is None else {"v": event.value}
 
 
+def creations(pipeline: Pipeline, time: int, chance: random.Random) -> list[str]:
+    """The statements that follow the event of this time. Half of their queries start late."""
+    return [it.statement + chance.choice(["", f"PAUSE {it.name};"]) for it in pipeline.created_at(time)]
+
+
+def disturbances(pipeline: Pipeline, time: int, chance: random.Random) -> list[str]:
+    """Pauses or resumes up to two of the queries that were created before this time."""
+    queries = [it for it in pipeline.queries if it.created < time]
+    return [f"{chance.choice(['PAUSE', 'RESUME'])} {it.name};" for it in chance.sample(queries, min(2, len(queries)))]
+
+
 def disturbed_script(seed: int) -> str:
     """A test in which queries start late, pause, restart and take their input at different paces."""
     pipeline, chance = Pipeline(seed, "P"), random.Random(seed)
     lines = [f"--@test: seed {seed}", *(it.statement for it in pipeline.inputs)]
-    lines += [f"{it.statement} PAUSE {it.name};" for it in pipeline.queries]
     events = pipeline.events[:]
     while events:
-        lines += [f"{chance.choice(['PAUSE', 'RESUME'])} {it.name};" for it in chance.sample(pipeline.queries, 2)]
+        lines += disturbances(pipeline, events[0].time - 1, chance)
         count = chance.randint(1, 8)
         lines.append("BEGIN;")
         for it in events[:count]:
+            lines += creations(pipeline, it.time - 1, chance)
             text = "NULL" if it.value is None else f"'{json.dumps(value(it))}'"
             lines.append(f"PRODUCE '{it.source}' PARTITION {KEYS.index(it.key) % 2} ROWTIME {it.time} KEY '{it.key}' VALUE {text};")
         del events[:count]
@@ -48,7 +61,7 @@ def disturbed_script(seed: int) -> str:
     return "\n".join(lines) + "\n"
 
 
-@pytest.mark.parametrize("first_seed", [0, 6, 12])
+@pytest.mark.parametrize("first_seed", [0, 6, 12, 18])
 def test_random_pipelines_have_the_result_of_the_model_in_the_test_command(tmp_path: Path, first_seed: int) -> None:
     seeds = range(first_seed, first_seed + 6)
     with offline(tmp_path) as sql:
@@ -68,18 +81,22 @@ def test_random_pipelines_have_the_result_of_the_model_on_workers(broker: Broker
     pipeline, chance = Pipeline(seed, f"P{seed}"), random.Random(seed)
     for it in pipeline.inputs:
         fill(broker, it.name, [], [])
-    service.sql.run("".join(it.statement for it in pipeline.inputs + pipeline.queries) + f"PAUSE {chance.choice(pipeline.queries).name}")
+    for it in pipeline.queries:
+        if it.kind == "TABLE":
+            fill(broker, it.name, *[()] * it.partitions, **EAGER_COMPACTION)
+    service.sql.run("".join(it.statement for it in pipeline.inputs))
     worker = service.worker(*QUICK_FAILOVER)
-    # After rows older than `segment.ms`, a commit's marker rolls the segment, and compaction removes a table's versions within seconds.
-    start_ms = time.time_ns() // 1_000_000 - 3_600_000
     for index, event in enumerate(pipeline.events):
-        append(broker, event.source, [record(value(event), event.key, start_ms + event.time)], KEYS.index(event.key) % 2)
+        for statements in creations(pipeline, index, chance):
+            worker.http.run(statements)
+        append(broker, event.source, [record(value(event), event.key, OLD_MS + event.time)], KEYS.index(event.key) % 2)
         if index % 6 != 5:
             continue
         # The queries that are not paused get as far as they can before the next disturbance.
         wait_until(lambda: all(it["state"] == "paused" or it["lag"] == 0 or it["watermark_held_by"] for it in worker.http.queries().values()),
                    "each query to finish or wait", 60, 0.1)
-        worker.http.run(";".join(f"{chance.choice(['PAUSE', 'RESUME'])} {it.name}" for it in chance.sample(pipeline.queries, 2)))
+        for statement in disturbances(pipeline, event.time, chance):
+            worker.http.run(statement)
         if index == 11:
             chance.choice([worker.stop, worker.kill])()
             worker.start()
@@ -133,6 +150,125 @@ def test_worker_that_starts_late_joins_each_row_with_the_version_of_its_time(bro
     append(broker, f"{name}_orders", [record({"customer": 1}, timestamp=first_ms + 2 * n + 1) for n in range(3)])
     service.worker()
     assert service.await_values(name, lambda values: len(values) == 3) == [{"REGION": it} for it in regions]
+
+
+@pytest.mark.parametrize("time_column", ["", ", TIMESTAMP='t'"])
+def test_preload_of_a_table_whose_writer_lags_takes_only_the_input_before_the_statement(broker: Broker, service: Service, time_column: str) -> None:
+    name = f"lags{len(time_column)}"
+    fill(broker, f"{name}_a", [])
+    fill(broker, f"{name}_s", [])
+    table = f"""
+        CREATE STREAM a (k STRING KEY, t BIGINT) WITH (KAFKA_TOPIC='{name}_a', {JSON}{time_column});
+        CREATE STREAM s (k STRING KEY, t BIGINT) WITH (KAFKA_TOPIC='{name}_s', {JSON}{time_column});
+        CREATE TABLE c WITH (KAFKA_TOPIC='{name}_c') AS SELECT k, count(*) AS n FROM a GROUP BY k; PAUSE c;"""
+
+    def insert(stream: str, *times: int) -> str:
+        return "".join(f"INSERT INTO {stream} (ROWTIME, k, t) VALUES ({it}, 'k', {it});" for it in times)
+
+    # The greatest time before the statement is not the last one.
+    script = f"""{table} {insert("a", 30, 20)} {insert("s", 10)}
+        CREATE STREAM o WITH (KAFKA_TOPIC='{name}') AS SELECT s.k, n FROM s JOIN c ON s.k = c.k;
+        {insert("s", 40)} {insert("a", 50)} {insert("s", 60)} RESUME c;"""
+    service.sql.run("test", "-", stdin=f"{script} ASSERT VALUES o (n) VALUES (2), (2), (3);")
+    service.sql.run(script)
+    service.worker()
+    assert [it["N"] for it in service.await_values(name, lambda values: len(values) == 3)] == [2, 2, 3]
+
+
+def test_statement_looks_up_the_greatest_timestamp_of_a_large_input_or_warns(broker: Broker, service: Service) -> None:
+    fill(broker, "large", [record({"t": 1}, "k", 5)] * 100_001, [record({"t": 1}, "k", it) for it in (7, 123_456, 9)])
+    script = f"""
+        CREATE STREAM a# (k STRING KEY, t BIGINT) WITH (KAFKA_TOPIC='large', {JSON}?);
+        CREATE TABLE c# WITH (KAFKA_TOPIC='large_c#') AS SELECT k, count(*) AS n FROM a# GROUP BY k;
+        CREATE STREAM o# WITH (KAFKA_TOPIC='large_o#') AS SELECT a.k, n FROM a# a JOIN c# c ON a.k = c.k;"""
+    assert "PRELOAD" not in service.sql.run(script.replace("#", "1").replace("?", "")).stderr
+    assert b'"preload_until_ms":123456}' in (service.committed(service.topic("catalog"))[-1].value() or b"")
+    warnings = service.sql.run(script.replace("#", "2").replace("?", ", TIMESTAMP='t'")).stderr
+    assert "cannot determine the event times of the input that table C2 has yet to process" in warnings
+
+
+def test_query_before_a_join_takes_live_partitions_in_the_order_of_their_times(broker: Broker, service: Service) -> None:
+    fill(broker, "live", [], [], [], [])
+    http = service.worker().http
+    http.run(f"""
+        CREATE STREAM a (k STRING KEY, n INT) WITH (KAFKA_TOPIC='live', {JSON});
+        CREATE TABLE t (k STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='{fill(broker, "live_t", [])}', {JSON});
+        CREATE STREAM merged WITH (KAFKA_TOPIC='live_merged', PARTITIONS=1) AS SELECT * FROM a;
+        CREATE STREAM o WITH (KAFKA_TOPIC='live_o') AS SELECT m.k, x FROM merged m JOIN t ON m.k = t.k""")
+    http.await_status("MERGED", state="running")
+    with broker.connect() as connection:
+        for n in range(1000):
+            assert connection.produce("live", [record({"n": n}, "k", OLD_MS + n)], -n % 4).error_code == 0
+    assert [it["N"] for it in service.await_values("live_merged", lambda values: len(values) == 1000)] == list(range(1000))
+
+
+def test_derived_table_keeps_the_versions_that_a_paused_join_needs(broker: Broker, service: Service) -> None:
+    for it in ("kept_customers", "kept_unjoined"):
+        fill(broker, it, **EAGER_COMPACTION)
+    control = "CREATE TABLE unjoined WITH (KAFKA_TOPIC='kept_unjoined') AS SELECT id, count(*) AS n FROM valid GROUP BY id; PAUSE enriched"
+    assert "topic kept_customers now keeps every version forever" in service.sql.run(shop(broker, "kept", [], []) + control).stderr
+    http = service.worker().http
+    regions: list[str] = []
+
+    def is_compacted() -> bool:
+        regions.append(str(len(regions)))
+        append(broker, "kept_signups", [record({"id": 1, "region": regions[-1]}, timestamp=OLD_MS + 2 * len(regions))])
+        append(broker, "kept_orders", [record({"customer": 1}, timestamp=OLD_MS + 2 * len(regions) + 1)])
+        return 3 < service.await_values("kept_unjoined", lambda values: {"N": len(regions)} in values)[0]["N"]
+
+    wait_until(is_compacted, "the compaction of a table without a join", 60, 0.1)
+    http.run("RESUME enriched")
+    assert [it["REGION"] for it in service.await_values("kept", lambda values: len(values) == len(regions))] == regions
+    # The offsets of transaction markers are no gap.
+    http.await_status("ENRICHED", lag=0, errors=0)
+
+
+@pytest.mark.parametrize("joined", ["t", "copy"])
+def test_query_reports_the_versions_that_compaction_has_removed_while_it_was_paused(broker: Broker, service: Service, joined: str) -> None:
+    name = f"lost_{joined}"
+    fill(broker, name, [], **EAGER_COMPACTION)
+
+    def compact(key: str) -> None:
+        """Writes versions of a key until the first one is removed."""
+        append(broker, name, [record({"x": 0}, key)])
+
+        def is_compacted() -> bool:
+            append(broker, name, [record({"x": 1}, key)])
+            return all(json.loads(it.value() or "")["x"] for it in service.committed(name))
+
+        wait_until(is_compacted, "compaction", 60, 0.1)
+
+    compact("before")
+    http = service.worker().http
+    lines = http.lines(f"""
+        CREATE TABLE t (k STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='{name}', {JSON});
+        CREATE TABLE copy WITH (KAFKA_TOPIC='{name}_copy') AS SELECT * FROM t;
+        CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{fill(broker, f"{name}_s", [record({"n": 0}, "before")])}', {JSON});
+        CREATE STREAM o WITH (KAFKA_TOPIC='{name}_o') AS SELECT s.k, x FROM s JOIN {joined} j ON s.k = j.k""")
+    assert f"compaction of topic {name} can remove versions that O needs" in str(lines)
+    reader = {"t": "O", "copy": "COPY"}[joined]
+    service.await_values(f"{name}_o", len)
+    # PRELOAD needs no version from before the statement.
+    http.await_status(reader, lag=0, errors=0)
+    http.run(f"PAUSE {reader}")
+    http.await_status(reader, state="paused")
+    compact("after")
+    http.run(f"RESUME {reader}")
+    assert f"compaction has removed records of {name}-0" in http.await_status(reader, state="running", errors=1)["last_error"]
+    assert http.run(f"SELECT query, cause FROM {service.topic('errors')}") == [[reader, "gap"]]
+
+
+def test_statements_warn_of_an_order_or_a_history_that_depends_on_speed(broker: Broker, service: Service) -> None:
+    http = service.worker().http
+    for it in ("a", "b", "ab"):
+        http.run(f"CREATE STREAM {it} (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{fill(broker, f'warns_{it}', [record({}, it)])}', {JSON})")
+    assert "speed" not in str(http.lines("""CREATE TABLE c WITH (KAFKA_TOPIC='warns_c') AS SELECT k, count(*) AS n FROM a GROUP BY k;
+        INSERT INTO ab WITH (QUERY_ID='A1') SELECT * FROM a; INSERT INTO ab WITH (QUERY_ID='B1') SELECT * FROM b"""))
+    service.await_values("warns_c", len)
+    lines = str(http.lines("CREATE STREAM o WITH (KAFKA_TOPIC='warns', PRELOAD=false) AS SELECT ab.k, c.n FROM ab JOIN c ON ab.k = c.k"))
+    assert "queries A1 and B1 write topic warns_ab in an order that depends on their speed" in lines
+    assert "table C has not kept every version so far" in lines
+    assert "A1 and B1 and B2 write topic warns_ab" in str(http.lines("INSERT INTO ab WITH (QUERY_ID='B2') SELECT * FROM b WHERE n > 0"))
 
 
 def test_table_row_from_a_fast_clock_does_not_end_the_preload(broker: Broker, service: Service) -> None:

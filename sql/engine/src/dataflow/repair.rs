@@ -37,6 +37,12 @@ impl Dataflow {
         self.merge.is_rewound(id)
     }
 
+    /// The offset from which the rows of a partition merge by their times. It is `None` if the
+    /// query has not started on it, or has not finished its first load.
+    pub fn merged_from(&self, id: PartitionId) -> Option<i64> {
+        self.merge.merged_from(id)
+    }
+
     /// Sets the end that a table's partition had when the query was created, after the restoration.
     /// `PRELOAD` takes all records before it, and no others if the table was complete then.
     pub fn set_end_at_creation(&mut self, id: PartitionId, end: i64, was_complete: bool) {

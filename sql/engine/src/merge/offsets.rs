@@ -16,6 +16,14 @@ impl Merge {
         progress.is_ok_and(|it| it.offset == Some(0) && it.reload_until.is_some())
     }
 
+    pub(crate) fn merged_from(&self, id: PartitionId) -> Option<i64> {
+        let progress = self.partitions[self.find(id).ok()?].progress;
+        match progress.is_loaded {
+            true => progress.offset,
+            false => progress.reload_until,
+        }
+    }
+
     /// Removes the partitions of a source. A new topic may have fewer, and the merge would wait for
     /// the others forever.
     pub(crate) fn forget(&mut self, source: usize) {

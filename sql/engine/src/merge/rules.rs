@@ -21,6 +21,8 @@ pub(crate) struct Rules {
     pub(super) needs_held_rows: bool,
     /// Whether the merge waits until the writers of all sources have read their own input.
     pub(crate) needs_horizon: bool,
+    /// Whether the merge must not rely on an end that is older than the row that it takes.
+    pub(crate) needs_fresh_ends: bool,
     /// The time of the newest row that `PRELOAD` takes.
     pub(super) preload_until_ms: i64,
     /// Whether a record with a null value is no row.
@@ -55,15 +57,17 @@ impl Rules {
         // In a join with a stream, the records of a table cause no output.
         let causes_output = is_stream || !has_stream;
         let is_legacy = plan.semantics == Semantics::V0_2;
+        let is_current = plan.semantics == Semantics::Current;
         let writes_topic = !plan.output.topic.is_empty();
         Rules {
             is_stream,
             sets_watermark: causes_output,
             needs_time: is_stream && (joins_streams || plan.window.is_some()),
-            needs_order: has_join || plan.window.is_some(),
+            needs_order: has_join || plan.window.is_some() || options.keeps_history,
             // The wait can last for a day, which an upgrade must not add to a stored query.
-            needs_held_rows: depends_on_order && plan.semantics == Semantics::Current,
+            needs_held_rows: depends_on_order && is_current,
             needs_horizon: depends_on_order || joins_streams,
+            needs_fresh_ends: options.keeps_history || (looks_up && is_current),
             preload_until_ms: plan.options.preload_until_ms.unwrap_or(i64::MAX),
             skips_null_values: is_stream && !is_legacy && (is_push || !is_projection),
             passes_headers: writes_topic

@@ -11,6 +11,9 @@
 //!    ends of step 1 become the horizon.
 //!
 //! A writer without unread input therefore delays nothing, even if it is paused.
+//!
+//! Steps 1 and 3 also matter without writers. A row can arrive before an earlier one of another
+//! partition, whose last high watermark would still show it at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -83,9 +86,13 @@ impl Horizon {
         topics: &mut [TopicFeed],
         dataflow: &mut Dataflow,
     ) -> Result {
-        let upstream = writers.upstream(dataflow.sources().iter().map(|it| &it.relation));
+        let upstream = match dataflow.needs_horizon() {
+            true => writers.upstream(dataflow.sources().iter().map(|it| &it.relation)),
+            false => Vec::new(),
+        };
         let ends: Ends = topics.iter().flat_map(TopicFeed::known_ends).collect();
-        if upstream.is_empty() {
+        let orders_partitions = dataflow.needs_fresh_ends() && 1 < ends.len();
+        if upstream.is_empty() && !orders_partitions {
             (ends.keys()).for_each(|id| dataflow.set_horizon(*id, Some(i64::MAX)));
             self.offsets = None;
             self.round = None;

@@ -2,6 +2,7 @@
 //!
 //! Its futures run on any executor. They block the thread while a decoder requests a schema.
 
+mod holes;
 mod horizon;
 mod partition;
 mod probe;
@@ -84,6 +85,21 @@ impl Feed {
         self.topics[0].follower = Some(follower);
     }
 
+    /// Makes [`Feed::find_compacted`] check a source, from these offsets of its partitions on.
+    pub fn watch_compaction(&mut self, source: usize, needed_from: Vec<i64>) {
+        self.topics[source].watch_compaction(needed_from);
+    }
+
+    /// The first offset of each backlog from which compaction has removed records before the feed
+    /// read them. Call it between each pump and its steps, so that no commit passes one unreported.
+    pub async fn find_compacted(&mut self) -> Result<Vec<(PartitionId, i64)>> {
+        let mut found = Vec::new();
+        for topic in self.topics.iter_mut().filter(|it| it.watches_compaction()) {
+            found.extend(topic.find_compacted().await?);
+        }
+        Ok(found)
+    }
+
     /// Makes the feed keep each undecodable record until [`Feed::take_skipped`] returns it.
     pub fn keep_skipped(&mut self) {
         for topic in &mut self.topics {
@@ -148,7 +164,7 @@ impl Feed {
     /// its steps. It fails if the caller may not describe their input topics.
     pub fn follow(&mut self, writers: &Writers, dataflow: &mut Dataflow) -> Result {
         self.promises.pass_on(writers, &self.topics, dataflow);
-        if dataflow.needs_horizon() {
+        if dataflow.needs_horizon() || dataflow.needs_fresh_ends() {
             self.horizon.advance(writers, &mut self.topics, dataflow)?;
         }
         Ok(())

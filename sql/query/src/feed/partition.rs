@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use ottla_client::Slice;
 
+use super::holes::Holes;
+
 /// An older high watermark does not show that a partition is idle.
 pub(super) const MAX_END_AGE: Duration = Duration::from_secs(3);
 
@@ -28,10 +30,15 @@ pub(super) struct Partition {
     pub(super) is_at_stable_end: bool,
     /// The high watermark, and when it was requested.
     pub(super) high_watermark: Option<(i64, Instant)>,
+    /// `None` unless the query needs the records that compaction removes.
+    pub(super) holes: Option<Holes>,
 }
 
 impl Partition {
     pub(super) fn enqueue(&mut self, slice: &Slice) {
+        if let Some(holes) = &mut self.holes {
+            holes.on_records(slice.entries());
+        }
         let chunk = slice.chunk();
         let all = chunk.data().len() + size_of_val(chunk.entries());
         let bytes = all * slice.entries().len() / chunk.entries().len().max(1);

@@ -5,6 +5,7 @@
 //! as empty behind an open transaction, or during an outage, as on an idle partition.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -14,6 +15,7 @@ use ottla_operations::units::now_ms;
 use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
 use ottla_sql_formats::{Decoder, Drift, Followed, Follower, Record, Schemas, pack_headers};
 
+use super::holes::Holes;
 use super::partition::{MAX_END_AGE, Partition};
 use super::probe::Probe;
 use crate::cluster::Cluster;
@@ -46,6 +48,8 @@ pub(super) struct TopicFeed {
     pub(super) skipped: Option<BTreeMap<(i32, i64), serde_json::Value>>,
     /// By index.
     partitions: Vec<Partition>,
+    /// The argument of `watch_compaction`.
+    needed_from: Option<Vec<i64>>,
     queue_limit_bytes: usize,
     ends: Probe<Ends>,
     metadata: Probe<Result<Option<TopicDescription>>>,
@@ -83,6 +87,7 @@ impl TopicFeed {
             drift: None,
             skipped: None,
             partitions: Vec::new(),
+            needed_from: None,
             queue_limit_bytes: QUEUED_FETCHES * fetch_bytes,
             ends: Probe::new(),
             metadata: Probe::new(),
@@ -116,9 +121,10 @@ impl TopicFeed {
         self.ends.want_after(time);
     }
 
-    /// For each partition, an offset before which all records exist.
+    /// For each partition, an offset before which all transactions have ended. An open one could
+    /// still add an earlier row to another partition.
     pub(super) fn known_ends(&self) -> impl Iterator<Item = (PartitionId, i64)> {
-        let end = |it: &Partition| it.end().unwrap_or(0).max(it.stable_end).max(it.fetched);
+        let end = |it: &Partition| it.stable_end.max(it.fetched);
         self.partitions().zip(self.partitions.iter().map(end))
     }
 
@@ -162,7 +168,7 @@ impl TopicFeed {
         let ends = ListPartitionOffsets::new(all.iter().cloned(), Start::Latest);
         let ends = self.cluster.admin().run(ends);
         let stored = reader::stored(&self.cluster, &all).await?;
-        let first = |it: &std::ops::Range<i64>| if skips_history { it.end } else { it.start };
+        let first = |it: &Range<i64>| if skips_history { it.end } else { it.start };
         self.add_partitions(dataflow, stored.values().map(first))?;
         self.store_ends(ends.await, sent)?;
         self.report_progress(dataflow);
@@ -185,8 +191,47 @@ impl TopicFeed {
             positions.push(Start::Offset(partition.fetched));
             self.partitions.push(partition);
         }
+        self.track_holes();
         let all = reader::partitions(&self.topic).into_iter();
         Ok(self.consumer.assign(all.zip(positions))?)
+    }
+
+    pub(super) fn watch_compaction(&mut self, needed_from: Vec<i64>) {
+        self.needed_from = Some(needed_from);
+        self.track_holes();
+    }
+
+    pub(super) fn watches_compaction(&self) -> bool {
+        self.needed_from.is_some()
+    }
+
+    fn track_holes(&mut self) {
+        let Some(needed_from) = &self.needed_from else {
+            return;
+        };
+        for (index, partition) in self.partitions.iter_mut().enumerate() {
+            let first = needed_from.get(index).copied().unwrap_or(0);
+            (partition.holes).get_or_insert_with(|| Holes::new(first.max(partition.fetched)));
+        }
+    }
+
+    pub(super) async fn find_compacted(&mut self) -> Result<Vec<(PartitionId, i64)>> {
+        let mut found = Vec::new();
+        for index in 0..self.partitions.len() {
+            let id = self.id(index);
+            let partition = &mut self.partitions[index];
+            let Some(holes) = &mut partition.holes else {
+                continue;
+            };
+            holes.on_position(partition.fetched, partition.high_watermark);
+            let name = &self.topic.name;
+            if let Some(offset) = holes.check(&self.cluster, name, id.partition).await? {
+                // One report covers the entire backlog.
+                holes.skip_to(partition.stable_end);
+                found.push((id, offset));
+            }
+        }
+        Ok(found)
     }
 
     fn wants(&self, dataflow: &Dataflow, index: usize) -> bool {

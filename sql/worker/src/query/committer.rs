@@ -7,11 +7,10 @@
 //! - A transaction with output for a topic commits only if the query's definition was current after
 //!   all its records were stored. Once a statement has changed the query, the old definition
 //!   therefore processes no new record, and writes nothing to a topic that was created again.
-//! - It also commits only if no query has started to depend on the history of an output that omits
-//!   intermediate rows.
+//! - It also commits only if no query has started to depend on the history of an output that does
+//!   not keep it.
 
 use ottla_client::{Error, Message, Outgoing, Producer, RecordHeader, Transaction};
-use ottla_sql_dialect::Kind;
 use ottla_sql_engine::{OutputTime, StateEntry};
 use ottla_sql_query::{CatalogTopic, InputOffsets};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -286,9 +285,7 @@ impl<'a> Committer<'a> {
         if !(catalog.queries()).any(|it| it.id == own.id && it.revision == own.revision) {
             return Err(Failure::Superseded);
         }
-        // The option changes nothing for a stream from one source.
-        let is_affected = own.output.kind == Kind::Table || 1 < own.sources.len();
-        let is_needed = is_affected && catalog.depends_on_history_of(own);
+        let is_needed = catalog.depends_on_history_of(own);
         let keeps_history = *self.keeps_history.get_or_insert(is_needed);
         if is_needed && !keeps_history {
             return Err(Failure::Superseded);

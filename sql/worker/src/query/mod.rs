@@ -29,5 +29,6 @@ mod semantics;
 mod tables;
 mod task;
 mod thread;
+mod versions;
 
 pub(crate) use thread::{FINISH_TIMEOUT, QueryThread};

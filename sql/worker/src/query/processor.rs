@@ -22,6 +22,7 @@ use super::progress::Progress;
 use super::restore::State;
 use super::tables::{Outcome, Tables};
 use super::task::{Order, Task};
+use super::versions;
 use crate::failure::{Failure, Result};
 use crate::log;
 
@@ -95,6 +96,9 @@ impl<'a> Processor<'a> {
             let Recovered { feed, state, .. } = &mut self.query;
             let records = feed.pump(&mut state.dataflow, wait).await?;
             feed.follow(&self.task.worker.writers.borrow(), &mut state.dataflow)?;
+            for (id, offset) in feed.find_compacted().await? {
+                self.report_gap(versions::gap(&self.query.state.dataflow, id, offset));
+            }
             while !self.task.is_finishing()
                 && let Some(output) = self.step(now_ms)?
             {

@@ -15,7 +15,7 @@ use super::processor::{Processor, Recovered};
 use super::restore::{State, Stored, restore};
 use super::tables::Tables;
 use super::task::{Order, Task};
-use super::{inputs, offsets, semantics};
+use super::{inputs, offsets, semantics, versions};
 use crate::failure::{Failure, Result};
 use crate::log;
 
@@ -78,6 +78,7 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let gaps = inputs::position(task, dataflow, &mut stored.progress).await?;
     let tables = Tables::open(task, dataflow, &mut stored.progress).await?;
     let mut feed = Feed::start(&worker.cluster, dataflow, query.options.start).await?;
+    versions::watch(task, options.keeps_history, dataflow, &mut feed).await?;
     iceberg::prepare_feed(task, dataflow, &mut feed);
     if feed.topic_ids() != stored.progress.topic_ids {
         return Err(Failure::transient("an input topic was just created again"));

@@ -1,0 +1,181 @@
+//! A join of a stream with a table depends on the order and the versions of the rows in all topics
+//! before it. Its statement protects those where it can, and otherwise warns.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ottla_client::Recovery;
+use ottla_client::admin::{AlterConfigs, Resource};
+use ottla_operations::units::duration;
+use ottla_sql_dialect::{Catalog, Kind, Query, Relation, Start, StreamingPlan};
+use ottla_sql_engine::Disorder;
+
+use crate::configs::Configs;
+use crate::error::{ErrorKind, Result};
+use crate::replacement::Replacer;
+use crate::retention::Retention;
+use crate::task::Task;
+use crate::{ddl, reader};
+
+const LAG: &str = "min.compaction.lag.ms";
+
+/// Call it before the catalog gets the query.
+pub(crate) async fn prepare(
+    task: &Task,
+    catalog: &Catalog,
+    query: &Query,
+    plan: &StreamingPlan,
+) -> Result {
+    let previous = catalog.queries().find(|it| it.id == query.id);
+    // A query of an earlier release gets the current rules with its first replacement.
+    if query.old_semantics().is_some() || previous.is_some_and(|it| it.old_semantics().is_none()) {
+        return Ok(());
+    }
+    let mut lineage = catalog.lineage(&query.sources);
+    let mut topics = BTreeSet::new();
+    lineage.retain(|it| topics.insert(&it.topic));
+    task.warn(shared_topics(catalog, query, &lineage)).await?;
+    if !query.looks_up() {
+        return Ok(());
+    }
+    let replacer = ddl::replacer(task)?;
+    task.warn(held_rows(&replacer, catalog, query, &lineage))
+        .await?;
+    for table in lineage.iter().filter(|it| it.kind == Kind::Table) {
+        let compaction = delay_compaction(task, catalog, query, plan, table).await?;
+        task.warn(compaction).await?;
+        if previous.is_none() {
+            task.warn(missing_history(task, catalog, query, table).await?)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+/// Warnings of the topics with several writers, if their order can change a result.
+fn shared_topics(catalog: &Catalog, query: &Query, lineage: &[&Relation]) -> Vec<String> {
+    let has_reader = query.sink.is_none() && catalog.depends_on_history_of(query);
+    if !has_reader && !query.looks_up() {
+        return Vec::new();
+    }
+    let read = lineage.iter().map(|it| &it.topic);
+    let topics = read.chain(has_reader.then_some(&query.output.topic));
+    let warnings = topics.filter_map(|topic| {
+        let writers = catalog.writers_of(topic);
+        let writers = writers.chain((query.output.topic == *topic).then_some(query));
+        let names = Vec::from_iter(BTreeSet::from_iter(writers.map(|it| it.name.as_str())));
+        (1 < names.len()).then(|| {
+            format!(
+                "queries {} write topic {topic} in an order that depends on their speed, and so do \
+                 the table versions that later queries see: join each input before you merge them",
+                names.join(" and ")
+            )
+        })
+    });
+    warnings.collect()
+}
+
+/// A warning if the join waits for an earlier query's held rows.
+fn held_rows(
+    replacer: &Replacer,
+    catalog: &Catalog,
+    query: &Query,
+    lineage: &[&Relation],
+) -> Option<String> {
+    let earlier = lineage.iter().flat_map(|it| catalog.writers_of(&it.topic));
+    // A query that cannot be compiled reports that in its own status.
+    let delays = earlier.filter_map(|it| {
+        let dataflow = replacer.compile_as(it, it.semantics).ok()?;
+        Some((dataflow.output_time(&Disorder::NEW).delay_ms, &it.name))
+    });
+    let (delay_ms, holder) = delays.max().filter(|it| 0 < it.0)?;
+    Some(format!(
+        "{} waits for the rows that query {holder} holds back, which can delay its results by {} \
+         seconds of event time, and within that time their order can change the version that a row \
+         joins: a shorter GRACE PERIOD in {holder} reduces both",
+        query.name,
+        (delay_ms as u64).div_ceil(1000)
+    ))
+}
+
+/// Makes a derived table keep its versions for as long as the stream keeps the rows that may join
+/// them. Returns a warning of that change, or of a topic that keeps none.
+async fn delay_compaction(
+    task: &Task,
+    catalog: &Catalog,
+    query: &Query,
+    plan: &StreamingPlan,
+    table: &Relation,
+) -> Result<Option<String>> {
+    let (topic, name) = (&table.topic, &query.name);
+    let configs = match Configs::of(&task.cluster, topic).await {
+        // The input of an earlier query may have been deleted.
+        Err(error) if error.is(ottla_client::ErrorCode::UnknownTopicOrPartition) => {
+            return Ok(None);
+        }
+        configs => configs?,
+    };
+    if configs.are_known() && !configs.has_policy("compact") {
+        return Ok(None);
+    }
+    let lag_ms = configs.number(LAG);
+    let hazard = format!(
+        "compaction of topic {topic} can remove versions that {name} needs if it falls behind: set \
+         its {LAG} above the age of the stream's oldest unread row"
+    );
+    if catalog.writers_of(topic).next().is_none() {
+        // The owner of the topic decides.
+        return Ok((lag_ms == Some(0)).then_some(hazard));
+    }
+    let Some((lag_ms, needed)) = lag_ms.zip(Retention::needed(task, plan).await?) else {
+        return Ok(Some(hazard));
+    };
+    let needed_ms = i64::try_from(needed.ms).unwrap_or(i64::MAX);
+    if needed_ms.unsigned_abs() <= lag_ms {
+        return Ok(None);
+    }
+    let change = AlterConfigs {
+        resource: Resource::Topic(topic.clone()),
+        configs: BTreeMap::from([(LAG.to_owned(), Some(needed_ms.to_string()))]),
+        validate_only: false,
+    };
+    let time = match needed_ms {
+        i64::MAX => "forever".to_owned(),
+        ms => format!("for {}", duration(ms)),
+    };
+    match task.cluster.admin().run(change).await {
+        Ok(()) => Ok(Some(format!(
+            "topic {topic} now keeps every version {time} ({LAG}), because {name} may join stream \
+             rows of that age"
+        ))),
+        Err(error) if error.recovery() == Recovery::Retry => Err(error.into()),
+        Err(error) => Ok(Some(format!("{hazard} ({error})"))),
+    }
+}
+
+/// A warning if the join needs old versions that a table's writer has not emitted.
+async fn missing_history(
+    task: &Task,
+    catalog: &Catalog,
+    query: &Query,
+    table: &Relation,
+) -> Result<Option<String>> {
+    let joins_old_versions = !query.options.preload && query.options.start == Start::Earliest;
+    let mut writers = catalog.writers_of(&table.topic);
+    if !joins_old_versions || writers.all(|it| catalog.depends_on_history_of(it)) {
+        return Ok(None);
+    }
+    let topic = match task.cluster.describe(&table.topic).await {
+        Err(error) if error.kind == ErrorKind::Denied => None,
+        topic => topic?,
+    };
+    let Some(topic) = topic else {
+        return Ok(None);
+    };
+    let ends = reader::high_watermarks(&task.cluster, &topic).await?;
+    let warning = format!(
+        "table {} has not kept every version so far, and with PRELOAD=false older stream rows join \
+         those that it has: for an exact result, create both before a worker runs them",
+        table.name
+    );
+    Ok(ends.iter().any(|it| 0 < *it).then_some(warning))
+}

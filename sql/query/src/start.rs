@@ -1,0 +1,190 @@
+//! A worker may start a query much later, so its statement decides what `latest` means, and which
+//! rows `PRELOAD` takes.
+//!
+//! A derived table may still lack the results for input that exists at the statement. Their offsets
+//! are unknown, but none is newer than that input. So its greatest event time ends the load.
+
+use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::datatypes::Int64Type;
+use ottla_client::admin::{ListPartitionOffsets, TopicDescription};
+use ottla_operations::units::now_ms;
+use ottla_sql_dialect::{Catalog, Kind, Query, ROW_TIME, Relation, Start, StartOffsets};
+use ottla_sql_formats::Decoder;
+
+use crate::error::{ErrorKind, Result};
+use crate::reader::{self, Ranges, Reader};
+use crate::status::QueryStatus;
+use crate::task::Task;
+use crate::writers::{Reported, WriterWatch, Writers};
+
+/// The most offsets of one topic that a statement reads for their event times.
+const SCANNED_OFFSETS: u64 = 100_000;
+
+/// Stores the ends of a new query's sources. `topics` has their topics.
+pub(crate) async fn fix(
+    task: &Task,
+    catalog: &Catalog,
+    query: &mut Query,
+    topics: &[TopicDescription],
+) -> Result {
+    let preloads = query.options.preload && query.looks_up();
+    let mut until_ms = None;
+    for (source, topic) in query.sources.iter().zip(topics) {
+        let writer = catalog.writers_of(&topic.name).next();
+        if source.kind == Kind::Stream && query.options.start == Start::Latest {
+            let ends = ends(task, topic, false).await?;
+            query.start_offsets.insert(topic.name.clone(), ends);
+        }
+        if source.kind == Kind::Table && preloads {
+            let is_complete = match has_all_results(task, catalog, source).await {
+                Err(error) if error.kind == ErrorKind::Denied => false,
+                result => result?,
+            };
+            if is_complete {
+                query.complete_tables.push(topic.name.clone());
+            } else {
+                until_ms = until_ms.max(Some(load_until_ms(task, catalog, source).await?));
+            }
+        }
+        let may_need_versions = match source.kind {
+            // A later join can read any output but that of a sink.
+            Kind::Table => query.looks_up() || query.sink.is_none(),
+            Kind::Stream => writer.is_some_and(|it| it.output.kind == Kind::Table),
+        };
+        if may_need_versions {
+            let ends = ends(task, topic, writer.is_some()).await?;
+            query.table_ends.insert(topic.name.clone(), ends);
+        }
+    }
+    query.options.preload_until_ms = preloads.then(|| until_ms.unwrap_or_else(now_ms));
+    Ok(())
+}
+
+async fn ends(task: &Task, topic: &TopicDescription, has_writer: bool) -> Result<StartOffsets> {
+    let offsets = if has_writer {
+        // A writer can report a commit before the last stable offset has passed it.
+        reader::high_watermarks(&task.cluster, topic).await?
+    } else {
+        let stored = reader::stored_offsets(&task.cluster, topic).await?;
+        stored.iter().map(|it| it.end).collect()
+    };
+    Ok(StartOffsets {
+        topic_id: topic.id.clone(),
+        offsets,
+        time_ms: Some(now_ms()),
+    })
+}
+
+/// Whether the queries that derive a table have committed their results for all existing input.
+/// The reports are older than the ends that they are compared with, so `true` is certain.
+async fn has_all_results(task: &Task, catalog: &Catalog, table: &Relation) -> Result<bool> {
+    if catalog.writers_of(&table.topic).next().is_none() {
+        return Ok(true);
+    }
+    let mut statuses = QueryStatus::read_all(&task.cluster).await?;
+    let mut writers = Writers::default();
+    for query in catalog.queries() {
+        let reported = Reported {
+            offsets: statuses.remove(&query.id).and_then(|it| it.input_offsets),
+            ..Reported::default()
+        };
+        writers.add(query, reported);
+    }
+    for upstream in writers.upstream([table]) {
+        // A deleted topic has no unread records.
+        let Some(topic) = task.cluster.describe(upstream.topic).await? else {
+            continue;
+        };
+        let ends = reader::high_watermarks(&task.cluster, &topic).await?;
+        if upstream.laggard(&topic.id, &ends, now_ms()).is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// The time at which the load of an incomplete table ends.
+async fn load_until_ms(task: &Task, catalog: &Catalog, table: &Relation) -> Result<i64> {
+    match input_time_ms(task, catalog, table).await {
+        // One row from a fast clock must not extend the load.
+        Ok(Some(time_ms)) => return Ok(time_ms.min(now_ms())),
+        Err(error) if error.kind != ErrorKind::Denied => return Err(error),
+        Ok(None) | Err(_) => {}
+    }
+    let warning = format!(
+        "cannot determine the event times of the input that table {} has yet to process, so \
+         PRELOAD may also take the rows of later input with times before now: write such input \
+         only once the join has started",
+        table.name
+    );
+    task.warn([warning]).await?;
+    Ok(now_ms())
+}
+
+/// The greatest event time in a table's lineage, or `None` if that is unknown.
+async fn input_time_ms(task: &Task, catalog: &Catalog, table: &Relation) -> Result<Option<i64>> {
+    let writers = WriterWatch::new(&task.cluster).writers(catalog);
+    let mut greatest_ms = None;
+    for relation in catalog.lineage(std::slice::from_ref(table)) {
+        if !writers.keep_time_of(relation) {
+            return Ok(None);
+        }
+        let Some(topic) = task.cluster.describe(&relation.topic).await? else {
+            continue;
+        };
+        let stored = reader::stored(&task.cluster, &reader::partitions(&topic)).await?;
+        let is_derived = |it: &Query| !it.inserts_into(&it.output);
+        let own_ms = if reader::size(&stored) <= SCANNED_OFFSETS {
+            scan(task, relation, stored).await?
+        } else if catalog.writers_of(&topic.name).any(is_derived) {
+            // Its sources have the same times.
+            None
+        } else if relation.event_time.is_none() {
+            search(task, &topic).await?
+        } else {
+            return Ok(None);
+        };
+        greatest_ms = greatest_ms.max(own_ms);
+    }
+    Ok(greatest_ms)
+}
+
+/// The greatest valid event time of decoded rows.
+pub fn greatest_time(rows: &RecordBatch) -> Option<i64> {
+    let times = rows.column_by_name(ROW_TIME);
+    let times = times.expect("every relation has an event time");
+    let greatest = times.as_primitive::<Int64Type>().iter().flatten().max();
+    greatest.filter(|it| 0 <= *it)
+}
+
+async fn scan(task: &Task, relation: &Relation, ranges: Ranges) -> Result<Option<i64>> {
+    let mut decoder = Decoder::new(relation, Some(&[]), &task.schemas)?;
+    let mut reader = Reader::new(&task.cluster, ranges)?;
+    let mut greatest_ms = None;
+    while let Some(runs) = reader.next().await? {
+        for run in &runs {
+            greatest_ms = greatest_ms.max(greatest_time(&decoder.decode(run.records())?.rows));
+        }
+    }
+    Ok(greatest_ms)
+}
+
+/// Finds the greatest timestamp up to the wall clock by bisection. Those of transaction markers can
+/// count too.
+async fn search(task: &Task, topic: &TopicDescription) -> Result<Option<i64>> {
+    let (mut found_ms, mut unknown) = (None, 0..now_ms() + 1);
+    while !unknown.is_empty() {
+        let middle_ms = unknown.start.midpoint(unknown.end);
+        let at = ottla_client::Start::Timestamp(middle_ms);
+        let call = ListPartitionOffsets::new(reader::partitions(topic), at);
+        let found = task.cluster.admin().run(call).await?.all()?;
+        match found.into_values().filter_map(|it| it.timestamp).max() {
+            Some(time_ms) => {
+                found_ms = Some(time_ms);
+                unknown.start = time_ms.max(middle_ms).saturating_add(1);
+            }
+            None => unknown.end = middle_ms,
+        }
+    }
+    Ok(found_ms)
+}

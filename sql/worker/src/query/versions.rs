@@ -1,0 +1,96 @@
+//! Reports the versions of a table that compaction has removed before the query read them.
+//!
+//! A join of a stream with a table needs them, and so do the queries before it and a query that
+//! reads a derived table as a stream. `CREATE` delays compaction where it can.
+
+use ottla_operations::units::now_ms;
+use ottla_sql_dialect::{Kind, Query, Start, StartOffsets};
+use ottla_sql_engine::{BadRow, Cause, Dataflow, PartitionId, Position};
+use ottla_sql_query::{Feed, stored_offsets};
+
+use super::task::Task;
+use crate::failure::Result;
+use crate::topics::Configs;
+
+/// A run that starts this soon after its statement assumes that no compaction came between them.
+const PROMPT_START_MS: u64 = 10_000;
+
+/// Makes the feed check the sources whose versions matter.
+pub(super) async fn watch(
+    task: &Task,
+    keeps_history: bool,
+    dataflow: &Dataflow,
+    feed: &mut Feed,
+) -> Result {
+    let (cluster, query) = (&task.worker.cluster, &task.query);
+    for (source, input) in dataflow.sources().iter().enumerate() {
+        let relation = &input.relation;
+        let created = query.table_ends.get(&relation.topic);
+        let needs_versions = match relation.kind {
+            Kind::Table => keeps_history || query.looks_up(),
+            Kind::Stream => created.is_some(),
+        };
+        if !needs_versions {
+            continue;
+        }
+        let configs = Configs::of(cluster, &relation.topic).await?;
+        if configs.are_known() && !configs.has_policy("compact") {
+            continue;
+        }
+        let topic = cluster.topic_of(relation).await?;
+        let stored = stored_offsets(cluster, &topic).await?;
+        let created = created.filter(|it| it.topic_id == topic.id);
+        let lag_ms = configs.number("min.compaction.lag.ms").unwrap_or(0);
+        let needed_from = (0..).zip(&stored).map(|(partition, stored)| {
+            let id = PartitionId { source, partition };
+            match (dataflow.merged_from(id), created) {
+                (merged, Some(created)) => {
+                    let first = first_needed(query, created, lag_ms, partition, stored.end);
+                    first.max(merged.unwrap_or(0))
+                }
+                // A query of an earlier release does not know the end at its statement.
+                (merged, None) => merged.unwrap_or(stored.end),
+            }
+        });
+        feed.watch_compaction(source, needed_from.collect());
+    }
+    Ok(())
+}
+
+/// The first offset of a partition whose removal can change a result. `end` is its current end.
+fn first_needed(
+    query: &Query,
+    created: &StartOffsets,
+    lag_ms: u64,
+    partition: i32,
+    end: i64,
+) -> i64 {
+    if query.looks_up() && !query.options.preload && query.options.start == Start::Earliest {
+        // Old stream rows join old versions.
+        return 0;
+    }
+    let created_end = created.offsets.get(partition as usize).map_or(0, |it| *it);
+    let age_ms = created.time_ms.map_or(0, |it| now_ms().saturating_sub(it));
+    let is_late = lag_ms.max(PROMPT_START_MS) < u64::try_from(age_ms).unwrap_or(0);
+    if is_late && created_end < end {
+        // A later record may have displaced the version that was current at the statement.
+        return 0;
+    }
+    created_end
+}
+
+/// The report for a result of `Feed::find_compacted`.
+pub(super) fn gap(dataflow: &Dataflow, id: PartitionId, offset: i64) -> BadRow {
+    let relation = &dataflow.sources()[id.source].relation;
+    let reason = format!(
+        "compaction has removed records of {}-{} from offset {offset} on before the query read \
+         them, so results that depend on the earlier versions of the rows of {} may be wrong: \
+         raise the topic's min.compaction.lag.ms",
+        relation.topic, id.partition, relation.name
+    );
+    BadRow {
+        position: Some(Position { id, offset }),
+        cause: Cause::Gap,
+        reason,
+    }
+}
