@@ -46,9 +46,9 @@
 #define OTTLA_FOREVER UINT64_MAX
 
 // The version of this header.
-#define OTTLA_VERSION "0.3.0"
+#define OTTLA_VERSION "0.4.0"
 #define OTTLA_VERSION_MAJOR 0
-#define OTTLA_VERSION_MINOR 3
+#define OTTLA_VERSION_MINOR 4
 #define OTTLA_VERSION_PATCH 0
 
 // A flag of `OttlaOptions`: encrypt the clients' connections with a generated certificate.
