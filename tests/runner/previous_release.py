@@ -9,8 +9,8 @@ from pathlib import Path
 from .commands import Failed, run
 from .paths import CACHE
 
-# Release 0.2.0. After a release, set this to its commit.
-COMMIT = "ba4d03f48afc9e4e3ad53304e500c3dfc7ac85e5"
+# Release 0.3.0. After a release, set this to its commit.
+COMMIT = "424a451296742930842f54bee82262fc8f9ce422"
 
 
 @contextlib.contextmanager
