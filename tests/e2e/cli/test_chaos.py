@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 import pytest
 from brokers import wait_until
 from commands import DEADLINE_SECONDS, Cli
+from samples import FORMAT_5
 
 SERVICE = (sys.executable, Path(__file__).with_name("chaos_service.py"))
 TOPICS = ("--input", "orders", "--output", "invoices")
@@ -72,6 +73,11 @@ def test_duplicates_are_explained_and_the_plan_repeats_them(ottla):
     assert len(failures) == 2 and all("(id <b>\\u{1b}" in it.text for it in failures)
     assert "instance 1 (start 2) starts" in (ottla.home / violation["log"]).read_text()
     assert "processed more than once" in ottla(*shlex.split(violation["repeat"])[1:], code=1)
+
+
+def test_plan_of_release_0_3_still_finds_its_bug(ottla):
+    report = chaos(ottla, "--plan", FORMAT_5.with_name("chaos-plan.json"), "--", sys.executable, FORMAT_5.with_name("service.py"), code=1)
+    assert report["violation"]["kind"] == "duplicated"
 
 
 def test_invalid_options_are_undecided(ottla):

@@ -24,12 +24,10 @@ from directories import complains
 from jvm import NEWEST_JARS
 from raw_members import KINDS, PATIENT, RawMember
 from registries import WITH_REGISTRY, registry_url
+from samples import AGELESS, FORMAT_4, FORMAT_5, VECTORS, node_of
 from test_cluster import Cluster, serving
 from wire import Connection
 
-VECTORS = brokers.ROOT / "tests" / "vectors"
-# The records' times are old, and so will be those of the offsets.
-AGELESS = {"log.retention.ms": "-1", "offsets.retention.minutes": "2147483647"}
 # A killed broker's session is not waited out for long.
 SOON = {"broker.session.timeout.ms": "1500", "broker.heartbeat.interval.ms": "500"}
 UNSUPPORTED_VERSION = 35
@@ -75,6 +73,40 @@ def test_directory_with_a_journal_and_schemas_is_served_completely(own: Nodes, i
     assert done.returncode == 0, done.stderr + ottla.log()
     # A later release may add fields to its JSON output.
     assert not Counter((sample / "expected.txt").read_text().splitlines()) - Counter(done.stdout.splitlines())
+
+
+@pytest.mark.parametrize("sample", [FORMAT_4, FORMAT_5], ids=["format-4", "format-5"])
+def test_tiered_topic_is_served_from_its_bucket_and_continues(own: Nodes, tmp_path: Path, sample: Path) -> None:
+    ottla = node_of(own, sample, tmp_path)
+    Cli(tmp_path, None)("check", ottla.data)
+    cli = Cli(tmp_path, ottla.start().address)
+    cli("ready", "--wait", "30s")
+    events = [f"event {n} " + "x" * 1000 for n in range(6000)]
+    assert cli("consume", "events", "--from", "start", "--until", "end").splitlines() == events[:3000]
+
+    cli("produce", "events", "-X", "compression.type=none", stdin="\n".join(events[3000:]))
+    wait_until(lambda: min(int(it.stem) for it in ottla.data.glob("events-0/*.log")) > 3000, "uploads of the new records", 60, 0.1)
+    # After a restart, the node knows only the manifest that it has extended.
+    assert ottla.stop() == ottla.CLEAN_EXIT, ottla.log()
+    ottla.start()
+    assert cli("consume", "events", "--from", "start", "--until", "end").splitlines() == events
+
+
+def test_topic_without_flush_on_ack_keeps_its_records_and_its_config(own: Nodes, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, node_of(own, FORMAT_5, tmp_path).start().address)
+    assert cli("consume", "clicks", "--until", "end") == "one\ntwo\n"
+    assert re.search(r"flush\.on\.ack\W+false", cli("topic", "describe", "clicks"))
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_inventory_of_format_5_reveals_a_deleted_segment(own: Nodes, tmp_path: Path, is_deleted: bool) -> None:
+    ottla = node_of(own, FORMAT_5, tmp_path)
+    if is_deleted:
+        # Only the inventory shows that this segment has existed.
+        (ottla.data / "PAID-0" / f"{0:020}.log").unlink()
+    cli = Cli(tmp_path, ottla.start().address)
+    cli("consume", "clicks", "--until", "end")
+    cli("consume", "PAID", "--until", "end", "--timeout", "5s", code=1 if is_deleted else 0)
 
 
 @pytest.mark.parametrize("release, how", [("kafka-4.4.0", "kill"), ("ottla-2f1afed", "stop")])
