@@ -1,5 +1,5 @@
 //! Admin calls that list and give up the holes of replicas. Each entry goes to the replica's own
-//! broker, whether or not it leads. Only Ottla's brokers after 0.3.0 support them.
+//! broker, whether or not it leads. Only brokers of Ottla 0.4.0 or later support them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -19,6 +19,7 @@ pub(super) struct Indexer<'a> {
     /// The chunk's data, if it cannot be a part of the response because a batch is compressed.
     copy: Option<Vec<u8>>,
     pub(super) entries: Vec<Entry>,
+    producers: Vec<(i64, Option<i64>)>,
     pub(super) next: Offset,
     /// The aborted transactions that have not started yet, by descending first offset.
     upcoming: Vec<(i64, i64)>,
@@ -35,6 +36,7 @@ impl<'a> Indexer<'a> {
             read: 0,
             copy: None,
             entries: Vec::new(),
+            producers: Vec::new(),
             next: from,
             upcoming: Vec::new(),
             aborting: BTreeSet::new(),
@@ -61,6 +63,7 @@ impl<'a> Indexer<'a> {
                 None => response.slice_ref(&self.wire[..self.read]),
             },
             entries: self.entries,
+            producers: self.producers,
             next: self.next,
             stamps,
         }
@@ -82,6 +85,12 @@ impl<'a> Indexer<'a> {
                 why => why,
             });
             result.inspect_err(|_| self.entries.truncate(indexed))?;
+            let producer = header.is_transactional().then_some(header.producer_id);
+            if let Some(first) = self.entries.get(indexed)
+                && producer != self.producers.last().and_then(|it| it.1)
+            {
+                self.producers.push((first.offset, producer));
+            }
         }
         self.read += batch.bytes().len();
         // Compaction may have removed the last records, so the header says where the batch ends.

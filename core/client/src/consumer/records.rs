@@ -48,6 +48,8 @@ pub struct Chunk {
     pub(super) partition: TopicPartition,
     pub(super) data: Bytes,
     pub(super) entries: Vec<Entry>,
+    /// Each offset at which the result of `transactional_producer` changes. It starts as `None`.
+    pub(super) producers: Vec<(i64, Option<i64>)>,
     /// Where to continue, which is past any trailing markers and aborted records.
     pub(super) next: Offset,
     pub(super) stamps: Stamps,
@@ -91,9 +93,16 @@ impl Chunk {
         record.into_iter().flatten().flat_map(|it| it.headers())
     }
 
+    /// The producer id of a record that was written in a transaction.
+    pub fn transactional_producer(&self, entry: &Entry) -> Option<i64> {
+        let changes = self.producers.partition_point(|it| it.0 <= entry.offset);
+        self.producers[..changes].last()?.1
+    }
+
     /// The memory that it holds.
     pub(super) fn size(&self) -> usize {
-        self.data.len() + size_of_val(&self.entries[..]) + size_of::<Chunk>()
+        let index = size_of_val(&self.entries[..]) + size_of_val(&self.producers[..]);
+        self.data.len() + index + size_of::<Chunk>()
     }
 
     /// The position of a consumer that has taken the records before `index`.
@@ -180,6 +189,7 @@ impl ConsumerRecord {
             partition,
             data: data.into(),
             entries: vec![entry],
+            producers: Vec::new(),
             next: offset.saturating_add(1).into(),
             stamps: Stamps::default(),
         });
@@ -203,6 +213,7 @@ impl ConsumerRecord {
             partition: self.chunk.partition.clone(),
             data: Bytes::copy_from_slice(&rest[..len]),
             entries: vec![entry],
+            producers: vec![(entry.offset, self.chunk.transactional_producer(&entry))],
             next: self.next_offset(),
             stamps: self.chunk.stamps,
         });
