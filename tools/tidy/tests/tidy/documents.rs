@@ -10,10 +10,15 @@ fn names(line: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn functions_named_in_architecture_exist() {
     let pages = sources("", ".md");
-    let page = pages.iter().find(|page| page.path == "ARCHITECTURE.md");
-    let page = page.expect("ARCHITECTURE.md exists");
+    let walkthroughs = [
+        "ARCHITECTURE.md",
+        "core/broker/README.md",
+        "core/client/README.md",
+    ];
+    let pages = pages.iter().filter(|it| walkthroughs.contains(&&*it.path));
+    let lines = pages.flat_map(|page| page.text.lines());
     let (mut walked, mut violations) = (0, Vec::new());
-    for row in page.text.lines().filter(|line| line.starts_with("| `")) {
+    for row in lines.filter(|line| line.starts_with("| `")) {
         let [file, function, ..] = names(row).collect::<Vec<_>>()[..] else {
             continue;
         };
@@ -30,7 +35,7 @@ fn functions_named_in_architecture_exist() {
     assert!(walked > 15, "the walkthrough tables were not found");
     assert!(
         violations.is_empty(),
-        "ARCHITECTURE.md names missing functions: {violations:?}"
+        "a walkthrough names missing functions: {violations:?}"
     );
 }
 

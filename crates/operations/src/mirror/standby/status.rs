@@ -2,9 +2,11 @@
 //! promotion and `doctor` need it when the source and the mirror are gone.
 //!
 //! The status is an offset of the group [`STATUS_GROUP`]: the source's end, with the rest as JSON in
-//! its metadata string. It is deleted with its topic, and no safety depends on it.
+//! its metadata string. It is deleted with its topic. The copy's progress does not depend on it, but
+//! it keeps the doubt about an inferred gap across a restart of the mirror.
 //!
 //! A promotion replaces it with its own time and the offset -1, for which no tool reports a lag.
+//! That time lets a fail-back reject the wrong direction.
 
 use std::collections::BTreeMap;
 
