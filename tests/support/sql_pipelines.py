@@ -34,6 +34,16 @@ class Relation:
     # The number of events before its statement.
     created: int = 0
     partitions: int = 2
+    # The ids of the queries that insert into it, besides its own.
+    inserts: list[str] = field(default_factory=list)
+
+    def writers(self) -> list[str]:
+        return [self.name, *self.inserts]
+
+    def origins(self) -> set[str]:
+        """The inputs whose records cause the rows of a stream."""
+        streams = [it for it in self.sources if it.kind == "STREAM"]
+        return {name for it in streams for name in it.origins()} or {self.name}
 
 
 class Pipeline:
@@ -44,10 +54,15 @@ class Pipeline:
         self.inputs = [self._input("S1", "STREAM"), self._input("S2", "STREAM"), self._input("T", "TABLE")]
         self.events = [self._event(time) for time in range(1, events + 1)]
         self.queries: list[Relation] = []
-        for _ in range(self.random.randint(1, 3)):
-            self.random.choice([self._filter, self._aggregate, self._aggregate, self._regroup, self._join_tables, self._look_up])()
+        steps = [self._filter, self._aggregate, self._aggregate, self._regroup, self._join_tables, self._look_up, self._merge, self._merge]
+        for _ in range(self.random.randint(1, 4)):
+            self.random.choice(steps)()
         self._look_up()
         self._aggregate()
+
+    def writers(self, before: int) -> list[str]:
+        """The queries whose statements precede the event of this time."""
+        return [name for it in self.queries if it.created < before for name in it.writers()]
 
     def created_at(self, time: int) -> list[Relation]:
         """The queries whose statements directly follow the event of this time."""
@@ -93,6 +108,15 @@ class Pipeline:
         source = self._pick(self.random.choice(["STREAM", "TABLE"]))
         self._add(source.kind, f"SELECT k, v + 1 AS v FROM {source.name} WHERE v % 4 > 0",
                   lambda time: {key: value + 1 for key, value in source.rows(time).items() if value % 4}, source)
+
+    def _merge(self) -> None:
+        """Two queries write one stream. Their rows stem from different inputs, so that no two have the same time."""
+        streams = [it for it in self.inputs + self.queries if it.kind == "STREAM"]
+        first, second = self.random.choice([(a, b) for a in streams for b in streams if a.origins().isdisjoint(b.origins())])
+        self._add("STREAM", f"SELECT k, v FROM {first.name}", lambda time: first.rows(time) | second.rows(time), first, second)
+        merged = self.queries[-1]
+        merged.inserts.append(f"{merged.name}B")
+        merged.statement += f"INSERT INTO {merged.name} WITH (QUERY_ID='{merged.name}B') SELECT k, v FROM {second.name};"
 
     def _aggregate(self) -> None:
         source = self._pick("STREAM")

@@ -1,5 +1,6 @@
 //! A compiled continuous query.
 
+mod interleaving;
 mod repair;
 
 use std::sync::Arc;
@@ -94,7 +95,7 @@ impl Dataflow {
             key_places,
         } = compile(state, plan, options)?;
         Ok(Dataflow {
-            merge: Merge::new(sources, rules, &plan.options),
+            merge: Merge::new(sources, rules, &plan.options, options.limits),
             delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
             operators,
             options: options.clone(),
@@ -328,7 +329,7 @@ impl Dataflow {
         self.merge.confirm_promise(id, watermark_ms, end);
     }
 
-    /// Whether the query is a join whose result depends on how far the writers of its sources are.
+    /// Whether the query's result depends on how far the writers of its sources are.
     pub fn needs_horizon(&self) -> bool {
         self.merge.rules.iter().any(|it| it.needs_horizon)
     }

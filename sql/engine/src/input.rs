@@ -39,4 +39,27 @@ pub struct Input {
     /// The offset and the headers of each record that has any, in offset order. It is empty unless
     /// `Dataflow::passes_headers` is true for the source.
     pub headers: Vec<(i64, Headers)>,
+    /// The offset and the writer of each record that is not from `WriterId::OTHERS`, in offset order.
+    /// It is empty unless `Dataflow::interleaves` is true for the partition.
+    pub writers: Vec<(i64, WriterId)>,
+}
+
+impl From<RecordBatch> for Input {
+    fn from(rows: RecordBatch) -> Input {
+        Input {
+            rows,
+            undecodable: Vec::new(),
+            headers: Vec::new(),
+            writers: Vec::new(),
+        }
+    }
+}
+
+/// The producer id of a transactional record, which tells the queries that write a topic apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WriterId(pub i64);
+
+impl WriterId {
+    /// All producers without transactions together.
+    pub const OTHERS: WriterId = WriterId(-1);
 }

@@ -31,7 +31,27 @@ fn unsupported(node: &LogicalPlan) -> Error {
     ))
 }
 
+/// The aggregate functions whose results depend on the order of their rows.
+const ORDERED: [&str; 7] = [
+    "array_agg",
+    "collect_list",
+    "collect_set",
+    "earliest_by_offset",
+    "first_value",
+    "last_value",
+    "latest_by_offset",
+];
+
 impl<'a> Shape<'a> {
+    pub(crate) fn has_ordered_aggregate(&self) -> bool {
+        let is_ordered = |call: &Expr| match call.clone().unalias() {
+            Expr::AggregateFunction(it) => ORDERED.contains(&it.func.name()),
+            _ => false,
+        };
+        let mut calls = self.aggregate.iter().flat_map(|it| &it.aggr_expr);
+        calls.any(is_ordered)
+    }
+
     pub(crate) fn of(plan: &'a StreamingPlan) -> Result<Shape<'a>> {
         let LogicalPlan::Projection(select) = &plan.plan else {
             return Err(unsupported(&plan.plan));

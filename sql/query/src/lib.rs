@@ -50,7 +50,7 @@ pub use configs::Configs;
 pub use deletions::find_missed_deletions;
 pub use error::{Error, ErrorKind, Result};
 pub use event::Event;
-pub use feed::Feed;
+pub use feed::{Feed, input_of};
 pub use index::Stores;
 pub use internal_topic::{Findings, InternalTopic};
 pub use limits::Limits;

@@ -30,17 +30,17 @@ pub(crate) async fn prepare(
     if query.old_semantics().is_some() || previous.is_some_and(|it| it.old_semantics().is_none()) {
         return Ok(());
     }
-    let mut lineage = catalog.lineage(&query.sources);
-    let mut topics = BTreeSet::new();
-    lineage.retain(|it| topics.insert(&it.topic));
-    task.warn(shared_topics(catalog, query, &lineage)).await?;
     if !query.looks_up() {
         return Ok(());
     }
+    let mut lineage = catalog.lineage(&query.sources);
+    let mut topics = BTreeSet::new();
+    lineage.retain(|it| topics.insert(&it.topic));
     let replacer = ddl::replacer(task)?;
     task.warn(held_rows(&replacer, catalog, query, &lineage))
         .await?;
     for table in lineage.iter().filter(|it| it.kind == Kind::Table) {
+        task.warn(several_writers(catalog, table)).await?;
         let compaction = delay_compaction(task, catalog, query, plan, table).await?;
         task.warn(compaction).await?;
         if previous.is_none() {
@@ -51,27 +51,18 @@ pub(crate) async fn prepare(
     Ok(())
 }
 
-/// Warnings of the topics with several writers, if their order can change a result.
-fn shared_topics(catalog: &Catalog, query: &Query, lineage: &[&Relation]) -> Vec<String> {
-    let has_reader = query.sink.is_none() && catalog.depends_on_history_of(query);
-    if !has_reader && !query.looks_up() {
-        return Vec::new();
-    }
-    let read = lineage.iter().map(|it| &it.topic);
-    let topics = read.chain(has_reader.then_some(&query.output.topic));
-    let warnings = topics.filter_map(|topic| {
-        let writers = catalog.writers_of(topic);
-        let writers = writers.chain((query.output.topic == *topic).then_some(query));
-        let names = Vec::from_iter(BTreeSet::from_iter(writers.map(|it| it.name.as_str())));
-        (1 < names.len()).then(|| {
-            format!(
-                "queries {} write topic {topic} in an order that depends on their speed, and so do \
-                 the table versions that later queries see: join each input before you merge them",
-                names.join(" and ")
-            )
-        })
-    });
-    warnings.collect()
+/// A warning if a table has several writers. Unlike a stream, it is always read in offset order.
+fn several_writers(catalog: &Catalog, table: &Relation) -> Option<String> {
+    let writers = catalog.writers_of(&table.topic);
+    let names: Vec<&str> = writers.map(|it| it.name.as_str()).collect();
+    (1 < names.len()).then(|| {
+        format!(
+            "queries {} write the topic of table {} in an order that depends on their speed: read \
+             it as a stream, and derive the table with LATEST_BY_OFFSET",
+            names.join(" and "),
+            table.name
+        )
+    })
 }
 
 /// A warning if the join waits for an earlier query's held rows.
@@ -129,8 +120,11 @@ async fn delay_compaction(
     let Some((lag_ms, needed)) = lag_ms.zip(Retention::needed(task, plan).await?) else {
         return Ok(Some(hazard));
     };
-    let needed_ms = i64::try_from(needed.ms).unwrap_or(i64::MAX);
-    if needed_ms.unsigned_abs() <= lag_ms {
+    let Ok(needed_ms) = i64::try_from(needed.ms) else {
+        // A table that is never compacted would fill the disks.
+        return Ok((lag_ms == 0).then_some(hazard));
+    };
+    if needed.ms <= lag_ms {
         return Ok(None);
     }
     let change = AlterConfigs {
@@ -138,13 +132,10 @@ async fn delay_compaction(
         configs: BTreeMap::from([(LAG.to_owned(), Some(needed_ms.to_string()))]),
         validate_only: false,
     };
-    let time = match needed_ms {
-        i64::MAX => "forever".to_owned(),
-        ms => format!("for {}", duration(ms)),
-    };
+    let time = duration(needed_ms);
     match task.cluster.admin().run(change).await {
         Ok(()) => Ok(Some(format!(
-            "topic {topic} now keeps every version {time} ({LAG}), because {name} may join stream \
+            "topic {topic} now keeps every version for {time} ({LAG}), because {name} may join stream \
              rows of that age"
         ))),
         Err(error) if error.recovery() == Recovery::Retry => Err(error.into()),

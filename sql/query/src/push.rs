@@ -35,13 +35,15 @@ pub(crate) async fn run(
 ) -> Result {
     let _permit = task.resources.admit_push_query()?;
     let mut dataflow = task.compile(plan)?;
-    let feed = Feed::start(&task.cluster, &mut dataflow, start).await?;
-    let fields = &dataflow.schema().fields()[..plan.output.columns.len()];
-    let needs_writers = dataflow.needs_watermark() || dataflow.needs_horizon();
+    let mut feed = Feed::start(&task.cluster, &mut dataflow, start).await?;
+    let needs_writers =
+        dataflow.needs_watermark() || dataflow.needs_horizon() || dataflow.can_interleave();
     let mut known = Writers::default();
     if needs_writers {
         known = WriterWatch::new(&task.cluster).writers(catalog);
     }
+    feed.follow(&known, &mut dataflow)?;
+    let fields = &dataflow.schema().fields()[..plan.output.columns.len()];
     let (sender, writers) = watch::channel(known);
     let mut push = Push {
         task,

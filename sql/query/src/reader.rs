@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{ListPartitionOffsets, TopicDescription};
-use ottla_client::{Builder, Consumer, Polled, Slice, Start, TopicPartition};
+use ottla_client::{Builder, Chunk, Consumer, Entry, Polled, Slice, Start, TopicPartition};
 use ottla_operations::records::Ends;
+use ottla_sql_engine::WriterId;
 use ottla_sql_formats::Record;
 
 use crate::cluster::Cluster;
@@ -126,6 +127,12 @@ pub(crate) async fn check_readable(cluster: &Cluster, id: &TopicPartition, end: 
     Ok(())
 }
 
+/// The value of `Input::writers` for records of a chunk.
+pub(crate) fn writers(chunk: &Chunk, entries: &[Entry]) -> Vec<(i64, WriterId)> {
+    let writer = |it: &Entry| Some((it.offset, WriterId(chunk.transactional_producer(it)?)));
+    entries.iter().filter_map(writer).collect()
+}
+
 /// Consecutive records of one partition.
 #[derive(Clone)]
 pub(crate) struct Run {
@@ -144,6 +151,10 @@ impl Run {
 
     pub(crate) fn partition(&self) -> &TopicPartition {
         self.slice.chunk().partition()
+    }
+
+    pub(crate) fn writers(&self) -> Vec<(i64, WriterId)> {
+        writers(self.slice.chunk(), &self.slice.entries()[..self.len])
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = Record<'_>> {
@@ -173,19 +184,29 @@ impl Reader {
         mut ranges: Ranges,
     ) -> Result<Reader> {
         ranges.retain(|_, range| !range.is_empty());
-        let mut consumer = None;
-        if !ranges.is_empty() {
-            let starts = ranges.iter();
-            let starts = starts.map(|(id, it)| (id.clone(), Start::Offset(it.start)));
-            consumer.insert(builder.build()?).assign(starts)?;
-        }
-        Ok(Reader {
-            consumer,
-            ends: Ends::new(ranges.iter().map(|(id, it)| (id.clone(), it.end)).collect()),
-            remaining: size(&ranges),
-            ranges,
+        let mut reader = Reader {
+            consumer: None,
+            ends: Ends::new(BTreeMap::new()),
+            remaining: 0,
+            ranges: Ranges::new(),
             timeout: cluster.timeout(),
-        })
+        };
+        if !ranges.is_empty() {
+            reader.consumer = Some(builder.build()?);
+            reader.assign(ranges)?;
+        }
+        Ok(reader)
+    }
+
+    /// Reads other ranges instead, with the same consumer. Its first ones must not have been empty.
+    pub(crate) fn assign(&mut self, ranges: Ranges) -> Result {
+        let consumer = self.consumer.as_ref().expect("it has had a range");
+        let starts = ranges.iter();
+        consumer.assign(starts.map(|(id, it)| (id.clone(), Start::Offset(it.start))))?;
+        self.ends = Ends::new(ranges.iter().map(|(id, it)| (id.clone(), it.end)).collect());
+        self.remaining = size(&ranges);
+        self.ranges = ranges;
+        Ok(())
     }
 
     /// Reads all that a topic has now.

@@ -6,12 +6,13 @@ use std::ops::Range;
 use ottla_client::TopicPartition;
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{Query, StreamingPlan};
-use ottla_sql_engine::{Dataflow, Input, Options, Output, PartitionId};
+use ottla_sql_engine::{Dataflow, Options, Output, PartitionId};
 use ottla_sql_formats::{Decoder, Schemas};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
 use crate::error::Result;
+use crate::feed::input_of;
 use crate::reader::{Reader, Run};
 use crate::resources::Resources;
 
@@ -80,16 +81,7 @@ impl Replay {
             partition: run.partition().partition,
         };
         let end = run.records().last().expect("a run has records").offset + 1;
-        let decoded = self.decoder.decode(run.records())?;
-        let input = Input {
-            rows: decoded.rows,
-            undecodable: decoded
-                .undecodable
-                .into_iter()
-                .map(|it| (it.offset, it.reason))
-                .collect(),
-            headers: Vec::new(),
-        };
+        let input = input_of(self.decoder.decode(run.records())?);
         let now_ms = now_ms();
         self.dataflow.push(id, input, now_ms)?;
         // Every partition counts as complete, so that the merge waits for none.

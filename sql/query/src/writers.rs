@@ -23,7 +23,7 @@ const MAX_REPORT_AGE_MS: i64 = 5000;
 #[derive(Default)]
 pub struct Writers {
     by_topic: BTreeMap<String, Vec<Writer>>,
-    /// The topics that a persistent query joins.
+    /// The topics whose readers may need a horizon: joined ones, and those with several writers.
     joined: BTreeSet<String>,
 }
 
@@ -119,12 +119,20 @@ impl Writers {
             writes_row_time: writes_row_time(query),
         };
         let topic = query.output.topic.clone();
+        if self.by_topic.contains_key(&topic) {
+            self.joined.insert(topic.clone());
+        }
         self.by_topic.entry(topic).or_default().push(writer);
     }
 
     /// Whether a query writes the relation's topic.
     pub fn writes(&self, relation: &Relation) -> bool {
         !self.of(relation).is_empty()
+    }
+
+    /// Whether several queries write the relation's topic.
+    pub fn are_several(&self, relation: &Relation) -> bool {
+        1 < self.of(relation).len()
     }
 
     /// Whether a relation's rows have the event times of the input of its writers.

@@ -1,6 +1,7 @@
 //! Runs a persistent query on the topics of a test, as a worker does on a cluster.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::execution::SessionState;
@@ -9,10 +10,11 @@ use ottla_sql_dialect::{
 };
 use ottla_sql_engine::{
     BadRow, Dataflow, Disorder, Input, Limits, Options, Output, OutputTime, PartitionId, Promise,
+    WriterId,
 };
 use ottla_sql_formats::{Decoder, Encoder, Schemas};
 use ottla_sql_query::{
-    Cancel, InputOffsets, Python, QueryState, Replacer, Reported, Upstream, Writers,
+    Cancel, InputOffsets, Python, QueryState, Replacer, Reported, Upstream, Writers, input_of,
     writes_row_time,
 };
 
@@ -70,6 +72,7 @@ pub(super) struct RunningQuery {
     pub(super) query: Query,
     /// Whether later queries depend on the history of its output.
     pub(super) keeps_history: bool,
+    writer: WriterId,
     plan: StreamingPlan,
     dataflow: Dataflow,
     decoders: Vec<Decoder>,
@@ -121,6 +124,7 @@ impl RunningQuery {
         let plan = plan_running(&env.state, query, functions)?;
         let dataflow = compile(&env.state, &plan, keeps_history)?;
         let disorder = previous.as_ref().map_or(Disorder::NEW, |it| it.disorder);
+        let writer = (previous.as_ref()).map_or(WriterId(query.revision), |it| it.writer);
         let output_time = previous.as_ref().and_then(|it| it.output_time);
         let generation = previous.as_ref().map(|it| it.query.narrower.len());
         let (mut state, mut offsets) = previous
@@ -158,6 +162,7 @@ impl RunningQuery {
         let mut running = RunningQuery {
             query,
             keeps_history,
+            writer,
             plan,
             promises: vec![Promise::NO_WRITER; decoders.len()],
             dataflow,
@@ -218,7 +223,16 @@ impl RunningQuery {
         }
     }
 
-    /// Whether it is paused, or is a join that waits for an earlier query to read its input.
+    /// It precedes the first fetch of a dataflow.
+    fn note_writers(&mut self, writers: &Writers) {
+        for source in 0..self.decoders.len() {
+            if writers.are_several(&self.dataflow.sources()[source].relation) {
+                self.dataflow.set_several_writers(source);
+            }
+        }
+    }
+
+    /// Whether it is paused, or waits for an earlier query to read its input.
     fn is_stopped(&self, writers: &Writers, env: &Environment) -> bool {
         let waits = || !env.has_all_results(writers, &self.query.sources);
         self.query.paused || (self.dataflow.needs_horizon() && waits())
@@ -232,6 +246,7 @@ impl RunningQuery {
         writers: &Writers,
         env: &mut Environment,
     ) -> Outcome<bool> {
+        self.note_writers(writers);
         if self.is_stopped(writers, env) {
             return Ok(false);
         }
@@ -246,6 +261,7 @@ impl RunningQuery {
             // A restart discards the rows that wait for an earlier query, and would fetch them again.
             if pace.restarts && self.committed() != before {
                 self.restart(env)?;
+                self.note_writers(writers);
             }
         }
         // The readers of an empty stream need a first report too.
@@ -293,26 +309,12 @@ impl RunningQuery {
                 if *next < end {
                     let offsets = *next..end.min(next.saturating_add(records));
                     (*next, has_fetched) = (offsets.end, true);
-                    let mut headers = Vec::new();
-                    if self.dataflow.passes_headers(source) {
-                        headers = env.topics.headers(&topic, index, offsets.clone());
-                    }
-                    let decoded =
-                        env.topics
-                            .decode(&topic, index, offsets, &mut self.decoders[source])?;
-                    let undecodable = decoded
-                        .undecodable
-                        .into_iter()
-                        .map(|it| (it.offset, it.reason));
-                    let input = Input {
-                        rows: decoded.rows,
-                        undecodable: undecodable.collect(),
-                        headers,
-                    };
+                    let input = self.read(id, offsets, env)?;
                     self.dataflow.push(id, input, env.now_ms)?;
                 }
+                let (_, next) = self.offsets[&id];
                 self.dataflow
-                    .set_progress(id, *next as i64, Some(end as i64));
+                    .set_progress(id, next as i64, Some(end as i64));
                 let promise = self.promises[source];
                 self.dataflow.set_promise(id, promise);
                 self.dataflow
@@ -322,9 +324,36 @@ impl RunningQuery {
         Ok(has_fetched)
     }
 
+    fn read(
+        &mut self,
+        id: PartitionId,
+        offsets: Range<usize>,
+        env: &Environment,
+    ) -> Outcome<Input> {
+        let topic = &self.dataflow.sources()[id.source].relation.topic;
+        let partition = id.partition as usize;
+        let decoder = &mut self.decoders[id.source];
+        let mut input =
+            input_of((env.topics).decode(topic, partition, offsets.clone(), decoder)?);
+        if self.dataflow.passes_headers(id.source) {
+            input.headers = env.topics.headers(topic, partition, offsets.clone());
+        }
+        if self.dataflow.interleaves(id) {
+            input.writers = env.topics.writers(topic, partition, offsets);
+        }
+        Ok(input)
+    }
+
     fn commit(&mut self, env: &mut Environment) -> Outcome {
-        while let Some(output) = self.dataflow.step(env.now_ms)? {
-            self.write(output, env)?;
+        loop {
+            while let Some(output) = self.dataflow.step(env.now_ms)? {
+                self.write(output, env)?;
+            }
+            let Some((id, offsets)) = self.dataflow.wanted_again() else {
+                break;
+            };
+            let input = self.read(id, offsets.start as usize..offsets.end as usize, env)?;
+            self.dataflow.push_again(id, offsets, &input)?;
         }
         let checkpoint = self.dataflow.checkpoint()?;
         for entry in checkpoint.entries {
@@ -353,6 +382,7 @@ impl RunningQuery {
                 &output_of(&self.query).topic,
                 &encoded,
                 output.headers(batch),
+                Some(self.writer),
                 env.now_ms,
             );
             let name = &self.query.name;

@@ -240,7 +240,9 @@ impl Sandbox {
         {
             let taken = self.env.replacer().take_state(&self.catalog, query);
             taken.map_err(Failure::error)?;
-            if self.catalog.queries().all(|it| it.id != query.id) {
+            let is_new = self.catalog.queries().all(|it| it.id != query.id);
+            // After `BEGIN`, it preloads all input up to the `COMMIT`.
+            if is_new && !self.is_batching {
                 preload::fix(&self.catalog, &self.writers(), query, &self.env)?;
             }
         }
@@ -297,7 +299,7 @@ impl Sandbox {
         }
         self.env
             .topics
-            .append(&relation.topic, &encoded, &[], self.time_ms);
+            .append(&relation.topic, &encoded, &[], None, self.time_ms);
         let times = encoded.records(self.time_ms).map(|it| it.timestamp);
         self.time_ms = times.fold(self.time_ms, i64::max);
         Ok(())

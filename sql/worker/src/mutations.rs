@@ -144,11 +144,7 @@ fn resume(
     });
     for (source, it) in dataflow.sources().to_vec().iter().enumerate() {
         let mut decoder = Decoder::new(&it.relation, None, &Schemas::default()).unwrap();
-        let input = Input {
-            rows: decoder.decode(records.clone()).unwrap().rows,
-            undecodable: Vec::new(),
-            headers: Vec::new(),
-        };
+        let input = Input::from(decoder.decode(records.clone()).unwrap().rows);
         let (partition, end) = (0, start + RECORDS);
         let id = PartitionId { source, partition };
         dataflow.add_partition(id);

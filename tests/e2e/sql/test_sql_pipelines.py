@@ -15,6 +15,7 @@ from sql_workers import BROKER_SETTINGS, QUICK_FAILOVER, Service
 SETTINGS = {**BROKER_SETTINGS, "log.cleaner.backoff.ms": "50"}
 JSON = "VALUE_FORMAT='JSON'"
 EAGER_COMPACTION = {"cleanup_policy": "compact", "segment_ms": 1, "min_cleanable_dirty_ratio": 0}
+RETENTION_MS = 60 * 86_400_000
 OLD_MS = time.time_ns() // 1_000_000 - 30 * 86_400_000
 
 
@@ -30,13 +31,18 @@ def value(event: Event) -> dict[str, int] | None:
 
 def creations(pipeline: Pipeline, time: int, chance: random.Random) -> list[str]:
     """The statements that follow the event of this time. Half of their queries start late."""
-    return [it.statement + chance.choice(["", f"PAUSE {it.name};"]) for it in pipeline.created_at(time)]
+    return [it.statement + chance.choice(["", f"PAUSE {chance.choice(it.writers())};"]) for it in pipeline.created_at(time)]
 
 
 def disturbances(pipeline: Pipeline, time: int, chance: random.Random) -> list[str]:
     """Pauses or resumes up to two of the queries that were created before this time."""
-    queries = [it for it in pipeline.queries if it.created < time]
-    return [f"{chance.choice(['PAUSE', 'RESUME'])} {it.name};" for it in chance.sample(queries, min(2, len(queries)))]
+    queries = pipeline.writers(time)
+    return [f"{chance.choice(['PAUSE', 'RESUME'])} {it};" for it in chance.sample(queries, min(2, len(queries)))]
+
+
+def resumptions(pipeline: Pipeline, chance: random.Random) -> list[str]:
+    queries = pipeline.writers(len(pipeline.events))
+    return [f"RESUME {it};" for it in chance.sample(queries, len(queries))]
 
 
 def disturbed_script(seed: int) -> str:
@@ -49,12 +55,13 @@ def disturbed_script(seed: int) -> str:
         count = chance.randint(1, 8)
         lines.append("BEGIN;")
         for it in events[:count]:
-            lines += creations(pipeline, it.time - 1, chance)
+            if statements := creations(pipeline, it.time - 1, chance):
+                lines += ["COMMIT;", *statements, "BEGIN;"]
             text = "NULL" if it.value is None else f"'{json.dumps(value(it))}'"
             lines.append(f"PRODUCE '{it.source}' PARTITION {KEYS.index(it.key) % 2} ROWTIME {it.time} KEY '{it.key}' VALUE {text};")
         del events[:count]
         lines.append(chance.choice(["COMMIT;", "COMMIT; RESTART;", "COMMIT EVERY 2 RECORDS;", "COMMIT EVERY 3 RECORDS AND RESTART;"]))
-    lines += [f"RESUME {it.name};" for it in chance.sample(pipeline.queries, len(pipeline.queries))]
+    lines += resumptions(pipeline, chance)
     for query in pipeline.queries:
         rows = ", ".join(map(str, pipeline.result(query)))
         lines.append(f"ASSERT ROWS {query.name} (k, v) VALUES {rows};" if rows else f"ASSERT NO ROWS {query.name};")
@@ -80,7 +87,7 @@ def committed_rows(service: Service, relation: Relation) -> list[tuple[str, int]
 def test_random_pipelines_have_the_result_of_the_model_on_workers(broker: Broker, service: Service, seed: int) -> None:
     pipeline, chance = Pipeline(seed, f"P{seed}"), random.Random(seed)
     for it in pipeline.inputs:
-        fill(broker, it.name, [], [])
+        fill(broker, it.name, [], [], retention_ms=RETENTION_MS)
     for it in pipeline.queries:
         if it.kind == "TABLE":
             fill(broker, it.name, *[()] * it.partitions, **EAGER_COMPACTION)
@@ -100,8 +107,8 @@ def test_random_pipelines_have_the_result_of_the_model_on_workers(broker: Broker
         if index == 11:
             chance.choice([worker.stop, worker.kill])()
             worker.start()
-    for query in chance.sample(pipeline.queries, len(pipeline.queries)):
-        worker.http.run(f"RESUME {query.name}")
+    for statement in resumptions(pipeline, chance):
+        worker.http.run(statement)
     for query in pipeline.queries:
         expected = pipeline.result(query)
         try:
@@ -111,10 +118,10 @@ def test_random_pipelines_have_the_result_of_the_model_on_workers(broker: Broker
             raise
 
 
-def shop(broker: Broker, name: str, signups: list[object], orders: list[object]) -> str:
+def shop(broker: Broker, name: str, signups: list[object], orders: list[object], **configs: object) -> str:
     """A script that derives a table in two steps, and joins a stream with it."""
     fill(broker, f"{name}_signups", signups)
-    fill(broker, f"{name}_orders", orders)
+    fill(broker, f"{name}_orders", orders, **configs)
     return f"""
         CREATE STREAM signups (id INT, region STRING) WITH (KAFKA_TOPIC='{name}_signups', {JSON});
         CREATE STREAM orders (customer INT) WITH (KAFKA_TOPIC='{name}_orders', {JSON});
@@ -175,6 +182,19 @@ def test_preload_of_a_table_whose_writer_lags_takes_only_the_input_before_the_st
     assert [it["N"] for it in service.await_values(name, lambda values: len(values) == 3)] == [2, 2, 3]
 
 
+def test_join_that_is_created_after_begin_preloads_the_input_up_to_the_commit(tmp_path: Path) -> None:
+    with offline(tmp_path) as sql:
+        sql.run("test", "-", stdin=f"""
+            CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', {JSON});
+            CREATE TABLE t (k STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='t', {JSON});
+            BEGIN;
+            CREATE STREAM o AS SELECT s.k, x FROM s JOIN t ON s.k = t.k;
+            INSERT INTO s (ROWTIME, k, n) VALUES (1, 'k', 0);
+            INSERT INTO t (ROWTIME, k, x) VALUES (2, 'k', 7);
+            COMMIT;
+            ASSERT ROWS o VALUES ('k', 7);""")
+
+
 def test_statement_looks_up_the_greatest_timestamp_of_a_large_input_or_warns(broker: Broker, service: Service) -> None:
     fill(broker, "large", [record({"t": 1}, "k", 5)] * 100_001, [record({"t": 1}, "k", it) for it in (7, 123_456, 9)])
     script = f"""
@@ -202,11 +222,37 @@ def test_query_before_a_join_takes_live_partitions_in_the_order_of_their_times(b
     assert [it["N"] for it in service.await_values("live_merged", lambda values: len(values) == 1000)] == list(range(1000))
 
 
+def test_backlog_of_two_writers_beyond_memory_is_joined_by_time_across_a_kill(broker: Broker, service: Service) -> None:
+    count = 60_000
+    for it, first in (("a", 0), ("b", 1)):
+        fill(broker, f"two_{it}", [record({"n": n}, "k", OLD_MS + n) for n in range(first, count, 2)])
+    fill(broker, "two_t", [record({"x": n}, "k", OLD_MS + n) for n in range(0, count, 1000)])
+    worker = service.worker(*QUICK_FAILOVER, "--max-query-memory", "2MB")
+    worker.http.run(f"""
+        CREATE STREAM a (k STRING KEY, n INT) WITH (KAFKA_TOPIC='two_a', {JSON});
+        CREATE STREAM b (k STRING KEY, n INT) WITH (KAFKA_TOPIC='two_b', {JSON});
+        CREATE TABLE t (k STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='two_t', {JSON});
+        CREATE STREAM ab WITH (KAFKA_TOPIC='two_ab', PARTITIONS=1) AS SELECT * FROM a""")
+    service.await_values("two_ab", lambda values: len(values) == count // 2)
+    worker.stop()
+    service.sql.run("""INSERT INTO ab WITH (QUERY_ID='SLOW') SELECT * FROM b; PAUSE slow;
+        CREATE STREAM o WITH (KAFKA_TOPIC='two', PARTITIONS=1, PRELOAD=false) AS SELECT ab.k, n, x FROM ab JOIN t ON ab.k = t.k""")
+    worker.start()
+    worker.http.await_status("O", watermark_held_by="SLOW (paused)")
+    worker.http.run("RESUME slow")
+    service.await_values("two", len)
+    worker.kill()
+    worker.start()
+    expected = [{"N": n, "X": n - n % 1000} for n in range(count)]
+    assert service.await_values("two", lambda values: count <= len(values)) == expected
+
+
 def test_derived_table_keeps_the_versions_that_a_paused_join_needs(broker: Broker, service: Service) -> None:
     for it in ("kept_customers", "kept_unjoined"):
         fill(broker, it, **EAGER_COMPACTION)
     control = "CREATE TABLE unjoined WITH (KAFKA_TOPIC='kept_unjoined') AS SELECT id, count(*) AS n FROM valid GROUP BY id; PAUSE enriched"
-    assert "topic kept_customers now keeps every version forever" in service.sql.run(shop(broker, "kept", [], []) + control).stderr
+    script = shop(broker, "kept", [], [], retention_ms=RETENTION_MS)
+    assert "topic kept_customers now keeps every version for 60" in service.sql.run(script + control).stderr
     http = service.worker().http
     regions: list[str] = []
 
@@ -266,9 +312,11 @@ def test_statements_warn_of_an_order_or_a_history_that_depends_on_speed(broker: 
         INSERT INTO ab WITH (QUERY_ID='A1') SELECT * FROM a; INSERT INTO ab WITH (QUERY_ID='B1') SELECT * FROM b"""))
     service.await_values("warns_c", len)
     lines = str(http.lines("CREATE STREAM o WITH (KAFKA_TOPIC='warns', PRELOAD=false) AS SELECT ab.k, c.n FROM ab JOIN c ON ab.k = c.k"))
-    assert "queries A1 and B1 write topic warns_ab in an order that depends on their speed" in lines
+    assert "speed" not in lines
     assert "table C has not kept every version so far" in lines
-    assert "A1 and B1 and B2 write topic warns_ab" in str(http.lines("INSERT INTO ab WITH (QUERY_ID='B2') SELECT * FROM b WHERE n > 0"))
+    lines = str(http.lines(f"""CREATE TABLE t (k STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='warns_ab', {JSON});
+        CREATE STREAM p WITH (KAFKA_TOPIC='warns_p') AS SELECT a.k, t.n FROM a JOIN t ON a.k = t.k"""))
+    assert "queries A1 and B1 write the topic of table T in an order that depends on their speed" in lines
 
 
 def test_table_row_from_a_fast_clock_does_not_end_the_preload(broker: Broker, service: Service) -> None:

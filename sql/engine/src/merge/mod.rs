@@ -5,19 +5,24 @@
 //!
 //! A topic that a query writes can be at its end although older rows will follow: the writer may
 //! be behind, or may hold rows back as an outer join does. A join waits for the first with a
-//! *horizon*, and for the second with the writer's promise.
+//! *horizon*, and for the second with the writer's promise. The records of several writers need an
+//! [`interleaving`] first.
 
 mod activity;
 mod clock;
 mod hold;
+mod interleaving;
+mod lanes;
 mod offsets;
 mod partition;
+mod progress;
 mod rules;
 mod waking;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
+use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, new_empty_array};
@@ -29,13 +34,14 @@ use crate::codec::Keys;
 use crate::error::{Error, Result};
 use crate::headers::HeadersByRecord;
 use crate::input::{Input, PartitionId, Source};
+use crate::options::Limits;
 use crate::output::BadRow;
 use crate::promise::{Delay, Disorder, OutputTime, Promise};
 use crate::rows::{Rows, Tag, Watermarks, unused};
 use crate::store::Writer;
 use clock::Clock;
-pub(crate) use partition::rewind;
 use partition::{Chunk, Head, Partition};
+pub(crate) use progress::rewind;
 pub(crate) use rules::Rules;
 
 /// The decoded rows that all partitions together may queue before the caller pauses them.
@@ -51,6 +57,8 @@ pub(crate) struct Merge {
     /// The removed partitions whose entries the next checkpoint deletes.
     forgotten: Vec<PartitionId>,
     preloads: bool,
+    /// The memory for the records that all partitions together have yet to interleave.
+    lane_bytes: usize,
     clock: Clock,
     /// The partition for whose held rows the last step has waited.
     pub(crate) awaited: Option<PartitionId>,
@@ -74,7 +82,12 @@ struct Picked {
 }
 
 impl Merge {
-    pub(crate) fn new(sources: Vec<Source>, rules: Vec<Rules>, options: &QueryOptions) -> Merge {
+    pub(crate) fn new(
+        sources: Vec<Source>,
+        rules: Vec<Rules>,
+        options: &QueryOptions,
+        limits: Limits,
+    ) -> Merge {
         let has_stream = sources.iter().any(|it| it.relation.kind == Kind::Stream);
         Merge {
             schemas: sources.iter().map(|it| it.relation.schema()).collect(),
@@ -83,6 +96,7 @@ impl Merge {
             partitions: Vec::new(),
             forgotten: Vec::new(),
             preloads: options.preload && has_stream,
+            lane_bytes: limits.held_bytes(),
             clock: Clock::new(options.idle_timeout_ms),
             awaited: None,
         }
@@ -107,15 +121,58 @@ impl Merge {
     }
 
     pub(crate) fn wants(&self, id: PartitionId) -> bool {
-        let has_space = |it: &Partition| {
-            it.chunks.is_empty() || it.queued_bytes < QUEUE_BYTES / self.partitions.len()
+        let has_space = |it: &Partition| match &it.interleaving {
+            Some(interleaving) => interleaving.wants(it.position, self.lane_share()),
+            None => it.chunks.is_empty() || it.queued_bytes < QUEUE_BYTES / self.partitions.len(),
         };
         self.find(id)
             .map_or(true, |index| has_space(&self.partitions[index]))
     }
 
     pub(crate) fn has_queued_rows(&self, id: PartitionId) -> bool {
-        (self.find(id)).is_ok_and(|index| !self.partitions[index].chunks.is_empty())
+        (self.find(id)).is_ok_and(|index| self.partitions[index].has_rows())
+    }
+
+    fn lane_share(&self) -> usize {
+        (self.lane_bytes / self.partitions.len()).max(1)
+    }
+
+    pub(crate) fn set_several_writers(&mut self, source: usize) {
+        let rules = &mut self.rules[source];
+        if !rules.can_interleave || rules.interleaves {
+            return;
+        }
+        rules.interleaves = true;
+        rules.needs_horizon = true;
+        let own = self.partitions.iter_mut();
+        for partition in own.filter(|it| it.id.source == source) {
+            partition.interleaving.get_or_insert_default();
+        }
+    }
+
+    pub(crate) fn interleaves(&self, id: PartitionId) -> bool {
+        match self.find(id) {
+            Ok(index) => self.partitions[index].interleaving.is_some(),
+            Err(_) => self.rules[id.source].interleaves,
+        }
+    }
+
+    pub(crate) fn wanted_again(&self) -> Option<(PartitionId, Range<i64>)> {
+        let missing = |it: &Partition| Some((it.id, it.interleaving.as_ref()?.lanes.missing()?));
+        self.partitions.iter().find_map(missing)
+    }
+
+    pub(crate) fn push_again(
+        &mut self,
+        id: PartitionId,
+        read: Range<i64>,
+        input: &Input,
+    ) -> Result<()> {
+        let index = self.add(id);
+        let max_bytes = self.lane_share();
+        let interleaving = self.partitions[index].interleaving.as_mut();
+        let lanes = &mut interleaving.expect("it has wanted the records").lanes;
+        lanes.push_again(input, read, max_bytes)
     }
 
     pub(crate) fn push(&mut self, id: PartitionId, input: Input, now_ms: i64) -> Result<()> {
@@ -130,7 +187,8 @@ impl Merge {
             )));
         }
         let index = self.add(id);
-        self.partitions[index].push(input, now_ms)
+        let max_lane_bytes = self.lane_share();
+        self.partitions[index].push(input, max_lane_bytes, now_ms)
     }
 
     pub(crate) fn set_progress(&mut self, id: PartitionId, position: i64, end: Option<i64>) {
@@ -245,6 +303,9 @@ impl Merge {
         bad_rows: &mut Vec<BadRow>,
     ) -> Result<Option<Merged>> {
         self.advance_offsets(bad_rows);
+        for partition in &mut self.partitions {
+            partition.release(&self.schemas[partition.id.source], now_ms, bad_rows)?;
+        }
         self.partitions.iter_mut().for_each(Partition::check_load);
         // The first tick has no row. It stands for the passing of time.
         let mut watermarks = vec![self.clock.watermark_ms];
@@ -310,7 +371,7 @@ impl Merge {
             };
             let Reverse((_, _, index)) = *head;
             if self.partitions[index].chunks.is_empty() {
-                let has_rows = self.partitions.iter().any(|it| !it.chunks.is_empty());
+                let has_rows = self.partitions.iter().any(Partition::has_rows);
                 self.awaited = has_rows.then_some(self.partitions[index].id);
                 break;
             }

@@ -12,12 +12,12 @@ impl Merge {
     }
 
     pub(crate) fn is_rewound(&self, id: PartitionId) -> bool {
-        let progress = self.find(id).map(|it| self.partitions[it].progress);
+        let progress = self.find(id).map(|it| &self.partitions[it].progress);
         progress.is_ok_and(|it| it.offset == Some(0) && it.reload_until.is_some())
     }
 
     pub(crate) fn merged_from(&self, id: PartitionId) -> Option<i64> {
-        let progress = self.partitions[self.find(id).ok()?].progress;
+        let progress = &self.partitions[self.find(id).ok()?].progress;
         match progress.is_loaded {
             true => progress.offset,
             false => progress.reload_until,

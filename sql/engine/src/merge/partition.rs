@@ -1,17 +1,18 @@
 //! The queued rows and the progress of one input partition.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch};
 use datafusion::arrow::buffer::{BooleanBuffer, ScalarBuffer};
 use datafusion::arrow::compute::filter_record_batch;
-use datafusion::arrow::datatypes::Int64Type;
+use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
 
 use super::activity::{Activity, SKEW_MS};
 use super::hold::Hold;
+use super::interleaving::{Interleaving, Round};
+use super::progress::Progress;
 use super::rules::Rules;
-use crate::codec::read_i64;
 use crate::error::{Error, Result};
 use crate::headers::HeadersByRecord;
 use crate::input::{Headers, Input, PartitionId};
@@ -38,56 +39,6 @@ impl Chunk {
     }
 }
 
-/// The part of a partition's progress that checkpoints store.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Progress {
-    /// The first offset that the query has not processed.
-    pub(super) offset: Option<i64>,
-    /// The greatest event time of the processed rows that count, or `i64::MIN`.
-    pub(super) greatest_ms: i64,
-    /// Whether streams no longer wait for the partition to load.
-    pub(super) is_loaded: bool,
-    /// The offset that the query had reached before a replacement made it load the table again.
-    pub(super) reload_until: Option<i64>,
-}
-
-impl Progress {
-    fn decode(value: &[u8]) -> Option<Progress> {
-        let reload_until = match value.len() {
-            17 => None,
-            25 => Some(read_i64(value, 17)),
-            _ => return None,
-        };
-        Some(Progress {
-            offset: Some(read_i64(value, 0)),
-            greatest_ms: read_i64(value, 8),
-            is_loaded: value[16] != 0,
-            reload_until,
-        })
-    }
-
-    fn encode(self) -> Vec<u8> {
-        let offset = self
-            .offset
-            .expect("only a partition with an offset is stored");
-        let mut value = [offset.to_be_bytes(), self.greatest_ms.to_be_bytes()].concat();
-        value.push(self.is_loaded.into());
-        value.extend(self.reload_until.iter().flat_map(|it| it.to_be_bytes()));
-        value
-    }
-}
-
-/// Changes the entry of a table's partition, so that the query reads it again before other input.
-pub(crate) fn rewind(value: &[u8]) -> Option<Vec<u8>> {
-    let mut progress = Progress::decode(value)?;
-    if progress.is_loaded {
-        progress.reload_until = progress.offset;
-    }
-    progress.offset = Some(0);
-    progress.is_loaded = false;
-    Some(progress.encode())
-}
-
 pub(super) struct Partition {
     pub(super) id: PartitionId,
     pub(super) rules: Rules,
@@ -97,12 +48,14 @@ pub(super) struct Partition {
     /// The next row of the first chunk.
     pub(super) row: usize,
     pub(super) queued_bytes: usize,
-    /// Records that are not rows, in offset order.
+    /// The records that precede the queue, if several queries write them.
+    pub(super) interleaving: Option<Interleaving>,
+    /// Records that are not rows, in the order of the queue.
     undecodable: VecDeque<(i64, String)>,
-    /// The headers of the queued records, in offset order.
+    /// The headers of the queued records, in their order.
     headers: VecDeque<(i64, Headers)>,
-    /// The offset after the queued records.
-    position: Option<i64>,
+    /// The offset after the pushed records.
+    pub(super) position: Option<i64>,
     end: Option<i64>,
     /// The first end that the caller reported with a horizon.
     load_until: Option<i64>,
@@ -128,12 +81,14 @@ impl Partition {
             greatest_ms: i64::MIN,
             is_loaded,
             reload_until: None,
+            writers: BTreeMap::new(),
         };
         Partition {
             id,
             rules,
+            stored: progress.clone(),
             progress,
-            stored: progress,
+            interleaving: rules.interleaves.then(Interleaving::default),
             chunks: VecDeque::new(),
             row: 0,
             queued_bytes: 0,
@@ -152,15 +107,10 @@ impl Partition {
         }
     }
 
-    pub(super) fn push(&mut self, input: Input, now_ms: i64) -> Result<()> {
-        let Input {
-            mut rows,
-            mut undecodable,
-            headers,
-        } = input;
-        let decoded = offsets(&rows);
+    pub(super) fn push(&mut self, input: Input, max_lane_bytes: usize, now_ms: i64) -> Result<()> {
+        let decoded = offsets(&input.rows);
         let ends = decoded.first().into_iter().chain(decoded.last());
-        let all = ends.chain(undecodable.iter().map(|it| &it.0));
+        let all = ends.chain(input.undecodable.iter().map(|it| &it.0));
         let (Some(&first), Some(&last)) = (all.clone().min(), all.max()) else {
             return Ok(());
         };
@@ -171,13 +121,51 @@ impl Partition {
         }
         self.position = Some(last + 1);
         self.activity.on_unread_records();
+        match &mut self.interleaving {
+            Some(it) => (it.lanes).push(&input, &self.progress.writers, max_lane_bytes),
+            None => self.enqueue(input, now_ms),
+        }
+    }
+
+    /// Fills an empty queue from the interleaving. The offset must be current.
+    pub(super) fn release(
+        &mut self,
+        schema: &SchemaRef,
+        now_ms: i64,
+        bad_rows: &mut Vec<BadRow>,
+    ) -> Result<()> {
+        let latest = self.horizon.zip(self.end).map(|(horizon, end)| Round {
+            horizon: horizon.min(end),
+            end,
+        });
+        while self.chunks.is_empty()
+            && let Some(interleaving) = &mut self.interleaving
+            && let Some(input) = interleaving.release(latest, self.position, schema)?
+        {
+            // The headers that are left belong to records without a row.
+            self.headers.clear();
+            self.queued_bytes = 0;
+            self.enqueue(input, now_ms)?;
+            self.advance_offset(bad_rows);
+        }
+        Ok(())
+    }
+
+    fn enqueue(&mut self, input: Input, now_ms: i64) -> Result<()> {
+        let Input {
+            mut rows,
+            mut undecodable,
+            headers,
+            ..
+        } = input;
         if self.rules.skips_null_values && 0 < tombstones(&rows).count_set_bits() {
             rows = filter_record_batch(&rows, &BooleanArray::new(!tombstones(&rows), None))?;
         }
         if self.rules.needs_time {
             rows = with_valid_times(rows, now_ms, &mut undecodable)?;
         }
-        undecodable.sort_by_key(|it| it.0);
+        let rank = |offset: i64| self.interleaving.as_ref()?.rank(offset);
+        undecodable.sort_by_key(|it| (rank(it.0), it.0));
         self.queued_bytes += undecodable.iter().map(|it| it.1.len()).sum::<usize>();
         self.undecodable.extend(undecodable);
         if rows.num_rows() == 0 {
@@ -321,7 +309,12 @@ impl Partition {
 
     /// Whether the partition is at its high watermark, without queued rows.
     pub(super) fn is_drained(&self) -> bool {
-        self.chunks.is_empty() && self.has_read(self.end)
+        !self.has_rows() && self.has_read(self.end)
+    }
+
+    pub(super) fn has_rows(&self) -> bool {
+        let mut interleaving = self.interleaving.iter();
+        !self.chunks.is_empty() || interleaving.any(|it| !it.lanes.is_empty())
     }
 
     /// The next row's place in the merge. While tables load, only the rows of the load count.
@@ -332,7 +325,8 @@ impl Partition {
             self.end
         };
         let Some(chunk) = self.chunks.front() else {
-            return if self.has_read(until) || self.is_passed_over {
+            let is_at_end = self.has_read(until) || self.is_passed_over;
+            return if is_at_end && !self.has_rows() {
                 Head::End
             } else {
                 Head::Unread
@@ -345,6 +339,10 @@ impl Partition {
         // A fast clock must not keep the table's later updates from the stream's rows.
         if !self.rules.sets_watermark && chunk.is_early(self.row) {
             return Head::Row(i64::MIN);
+        }
+        // Busy partitions always have a row beyond the horizon, which would precede an early one.
+        if self.horizon != Some(i64::MAX) && chunk.is_early(self.row) {
+            return Head::Row(chunk.read_ms.saturating_add(SKEW_MS));
         }
         Head::Row(chunk.times[self.row])
     }
@@ -394,13 +392,13 @@ impl Partition {
 
     /// Moves the offset to the next queued row, and reports the records that it passes.
     pub(super) fn advance_offset(&mut self, bad_rows: &mut Vec<BadRow>) {
-        let offset = self
-            .chunks
-            .front()
-            .map(|it| it.offsets[self.row])
-            .or(self.position);
-        self.progress.offset = offset;
-        while let Some((offset, reason)) = self.undecodable.pop_front_if(|it| Some(it.0) < offset) {
+        let next = self.chunks.front().map(|it| it.offsets[self.row]);
+        match &mut self.interleaving {
+            Some(it) => it.advance(&mut self.progress, next, self.position),
+            None => self.progress.offset = next.or(self.position),
+        }
+        let is_processed = is_processed(&self.progress, self.interleaving.as_ref());
+        while let Some((offset, reason)) = self.undecodable.pop_front_if(|it| is_processed(it.0)) {
             self.queued_bytes -= reason.len();
             let position = Some(Position {
                 id: self.id,
@@ -416,8 +414,8 @@ impl Partition {
 
     /// Moves the headers of the processed records.
     pub(super) fn take_headers(&mut self, taken: &mut HeadersByRecord) {
-        let next = self.progress.offset;
-        while let Some((offset, headers)) = self.headers.pop_front_if(|it| Some(it.0) < next) {
+        let is_processed = is_processed(&self.progress, self.interleaving.as_ref());
+        while let Some((offset, headers)) = self.headers.pop_front_if(|it| is_processed(it.0)) {
             self.queued_bytes -= headers.len();
             let id = self.id;
             taken.insert(Position { id, offset }, headers);
@@ -428,8 +426,8 @@ impl Partition {
         if self.progress.offset.is_none() || self.stored == self.progress {
             return Ok(());
         }
-        self.stored = self.progress;
-        let mut progress = self.progress;
+        self.stored = self.progress.clone();
+        let mut progress = self.progress.clone();
         // Without any time, the windows of the early rows would never close after a restart.
         if progress.greatest_ms == i64::MIN {
             progress.greatest_ms = self.activity.greatest_early_ms().unwrap_or(i64::MIN);
@@ -450,7 +448,11 @@ impl Partition {
 
     pub(super) fn restore(&mut self, value: &[u8]) -> Option<()> {
         self.progress = Progress::decode(value)?;
-        (self.stored, self.position) = (self.progress, self.progress.offset);
+        self.stored = self.progress.clone();
+        self.position = self.progress.offset;
+        // The writers may have been dropped since, but their processed records must be skipped.
+        let interleaves = self.rules.interleaves || !self.progress.writers.is_empty();
+        self.interleaving = interleaves.then(Interleaving::default);
         Some(())
     }
 }
@@ -465,16 +467,23 @@ pub(super) enum Head {
     End,
 }
 
+/// Tells whether the query has processed the queued record at an offset.
+fn is_processed(progress: &Progress, interleaving: Option<&Interleaving>) -> impl Fn(i64) -> bool {
+    move |offset| {
+        Some(offset) < progress.offset || interleaving.is_some_and(|it| it.has_processed(offset))
+    }
+}
+
 /// The pseudo-columns are last: the time, the partition, the offset and the tombstone.
 fn pseudo_column(rows: &RecordBatch, index: usize) -> &ArrayRef {
     rows.column(rows.num_columns() - 4 + index)
 }
 
-fn times(rows: &RecordBatch) -> &Int64Array {
+pub(super) fn times(rows: &RecordBatch) -> &Int64Array {
     pseudo_column(rows, 0).as_primitive()
 }
 
-fn offsets(rows: &RecordBatch) -> &ScalarBuffer<i64> {
+pub(super) fn offsets(rows: &RecordBatch) -> &ScalarBuffer<i64> {
     pseudo_column(rows, 2).as_primitive::<Int64Type>().values()
 }
 

@@ -23,6 +23,10 @@ pub(crate) struct Rules {
     pub(crate) needs_horizon: bool,
     /// Whether the merge must not rely on an end that is older than the row that it takes.
     pub(crate) needs_fresh_ends: bool,
+    /// Whether it would merge the records of several writers by time.
+    pub(crate) can_interleave: bool,
+    /// Whether it does so, because the source has several writers.
+    pub(super) interleaves: bool,
     /// The time of the newest row that `PRELOAD` takes.
     pub(super) preload_until_ms: i64,
     /// Whether a record with a null value is no row.
@@ -68,6 +72,10 @@ impl Rules {
             needs_held_rows: depends_on_order && is_current,
             needs_horizon: depends_on_order || joins_streams,
             needs_fresh_ends: options.keeps_history || (looks_up && is_current),
+            can_interleave: is_stream
+                && is_current
+                && (looks_up || options.keeps_history || shape.has_ordered_aggregate()),
+            interleaves: false,
             preload_until_ms: plan.options.preload_until_ms.unwrap_or(i64::MAX),
             skips_null_values: is_stream && !is_legacy && (is_push || !is_projection),
             passes_headers: writes_topic

@@ -16,3 +16,4 @@ mod spilling;
 mod stateless;
 mod statistics;
 mod store;
+mod writers;

@@ -2,7 +2,7 @@
 
 use ottla_sql_dialect::Semantics;
 
-use super::run::{NONE, Random, Run, plan};
+use super::run::{NONE, NOW_MS, Random, Run, plan};
 use crate::{Limits, Promise};
 
 const LOOKUP: &str = "SELECT v, x FROM s LEFT JOIN t ON s.k = t.k EMIT CHANGES";
@@ -32,6 +32,18 @@ fn stream_row_beyond_the_horizon_waits_for_the_table() {
     assert_eq!(run.send("t", &["15 a 7"]), NONE);
     set_horizons(&mut run, Some(2), Some(1));
     assert_eq!(run.commit(), ["2 7 @20"]);
+}
+
+#[test]
+fn row_from_a_fast_clock_does_not_wait_for_the_rows_that_arrive_after_it() {
+    let mut run = Run::new(LOOKUP);
+    set_horizons(&mut run, Some(0), Some(0));
+    let ahead_ms = NOW_MS + 600_000;
+    assert_eq!(run.send("s", &[&format!("{ahead_ms} a 1")]), NONE);
+    run.now_ms += 2000;
+    let busy = format!("{} a 7", run.now_ms);
+    set_horizons(&mut run, Some(1), Some(0));
+    assert_eq!(run.send("t", &[&busy]), [format!("1 null @{ahead_ms}")]);
 }
 
 #[test]

@@ -131,9 +131,8 @@ pub(super) fn input(
     };
     let columns = (0..schema.fields().len()).map(column).collect();
     Input {
-        rows: RecordBatch::try_new(schema, columns).unwrap(),
         undecodable,
-        headers: Vec::new(),
+        ..RecordBatch::try_new(schema, columns).unwrap().into()
     }
 }
 

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{Raw, Route};
-use ottla_client::{Entry, TopicPartition};
+use ottla_client::{Entry, ErrorCode, TopicPartition};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{ApiKey, Reader, Records, Writer};
@@ -23,6 +23,7 @@ const FRESH: Duration = Duration::from_millis(500);
 /// The oldest version that the consumer uses too. It needs no topic id.
 const FETCH_VERSION: i16 = 11;
 const FETCH_BYTES: i32 = 1 << 20;
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The offsets of one partition for which the consumer has returned no record.
 pub(super) struct Holes {
@@ -118,7 +119,8 @@ impl Holes {
 
 /// The headers of the batches from an offset on.
 async fn fetch(cluster: &Cluster, id: TopicPartition, offset: i64) -> Result<Vec<Header>> {
-    let request = request(id, offset)?;
+    let request = request(id.clone(), offset)?;
+    let started = Instant::now();
     loop {
         let body = cluster.admin().run(request.clone()).await?;
         let response = FetchResponse::decode(&mut Reader::new(&body), FETCH_VERSION);
@@ -136,6 +138,13 @@ async fn fetch(cluster: &Cluster, id: TopicPartition, offset: i64) -> Result<Vec
             (cluster.admin().sleep(Duration::from_millis(throttle_ms))).await?;
             continue;
         };
+        let code = ErrorCode::from_code(partition.error_code);
+        if code.is_some_and(ErrorCode::is_retriable) && started.elapsed() < cluster.timeout() {
+            cluster.admin().sleep(RETRY_BACKOFF).await?;
+            // This finds a new leader.
+            cluster.describe(&id.topic).await?;
+            continue;
+        }
         if partition.error_code != 0 {
             return Err(rejected(partition.error_code));
         }

@@ -2,6 +2,7 @@
 //!
 //! Its futures run on any executor. They block the thread while a decoder requests a schema.
 
+mod again;
 mod holes;
 mod horizon;
 mod partition;
@@ -17,8 +18,8 @@ use futures::future::select_all;
 use ottla_client::Admin;
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{Kind, Start};
-use ottla_sql_engine::{Dataflow, PartitionId};
-use ottla_sql_formats::{Drift, Follower, Schemas};
+use ottla_sql_engine::{Dataflow, Input, PartitionId};
+use ottla_sql_formats::{Decoded, Drift, Follower, Schemas};
 
 use self::horizon::Horizon;
 use self::promises::Promises;
@@ -32,6 +33,15 @@ use crate::writers::{Holder, Writers};
 const MAX_WAIT: Duration = Duration::from_millis(100);
 /// The wait while a join's rows are held back only until such a response arrives.
 const SHORT_WAIT: Duration = Duration::from_millis(10);
+
+/// The input for a dataflow, without headers and writers.
+pub fn input_of(decoded: Decoded) -> Input {
+    let undecodable = decoded.undecodable.into_iter();
+    Input {
+        undecodable: undecodable.map(|it| (it.offset, it.reason)).collect(),
+        ..decoded.rows.into()
+    }
+}
 
 /// The consumers and the decoders of a push or persistent query.
 pub struct Feed {
@@ -140,6 +150,11 @@ impl Feed {
     /// has deleted.
     pub async fn pump(&mut self, dataflow: &mut Dataflow, timeout: Duration) -> Result<usize> {
         let (records, has_fetched) = self.advance(dataflow)?;
+        if let Some((id, offsets)) = dataflow.wanted_again() {
+            let topic = &mut self.topics[id.source];
+            topic.push_again(dataflow, id, offsets).await?;
+            return Ok(records);
+        }
         if 0 < records || has_fetched || timeout.is_zero() {
             return Ok(records);
         }
@@ -160,9 +175,16 @@ impl Feed {
         Ok(self.advance(dataflow)?.0)
     }
 
-    /// Keeps the dataflow behind the queries that write its sources. Call it between each pump and
-    /// its steps. It fails if the caller may not describe their input topics.
+    /// Keeps the dataflow behind the queries that write its sources. Call it before the first pump, and
+    /// between each pump and its steps. It fails if the caller may not describe their input topics.
     pub fn follow(&mut self, writers: &Writers, dataflow: &mut Dataflow) -> Result {
+        for (source, topic) in self.topics.iter().enumerate() {
+            // A feed that stops at a change of the schema could not read ahead.
+            let can_read_ahead = topic.follower.is_none();
+            if can_read_ahead && writers.are_several(&dataflow.sources()[source].relation) {
+                dataflow.set_several_writers(source);
+            }
+        }
         self.promises.pass_on(writers, &self.topics, dataflow);
         if dataflow.needs_horizon() || dataflow.needs_fresh_ends() {
             self.horizon.advance(writers, &mut self.topics, dataflow)?;

@@ -12,10 +12,12 @@ use futures::FutureExt;
 use ottla_client::admin::{FoundOffset, ListPartitionOffsets, Results, TopicDescription};
 use ottla_client::{Consumer, ErrorCode, Polled, Recovery, Start, TopicPartition};
 use ottla_operations::units::now_ms;
-use ottla_sql_engine::{Dataflow, Input, PartitionId, Source};
+use ottla_sql_engine::{Dataflow, PartitionId, Source};
 use ottla_sql_formats::{Decoder, Drift, Followed, Follower, Record, Schemas, pack_headers};
 
+use super::again::Again;
 use super::holes::Holes;
+use super::input_of;
 use super::partition::{MAX_END_AGE, Partition};
 use super::probe::Probe;
 use crate::cluster::Cluster;
@@ -50,7 +52,8 @@ pub(super) struct TopicFeed {
     partitions: Vec<Partition>,
     /// The argument of `watch_compaction`.
     needed_from: Option<Vec<i64>>,
-    queue_limit_bytes: usize,
+    fetch_bytes: usize,
+    again: Again,
     ends: Probe<Ends>,
     metadata: Probe<Result<Option<TopicDescription>>>,
     /// One broker's metadata may lag, so only a second miss in a row means a deletion.
@@ -88,7 +91,8 @@ impl TopicFeed {
             skipped: None,
             partitions: Vec::new(),
             needed_from: None,
-            queue_limit_bytes: QUEUED_FETCHES * fetch_bytes,
+            fetch_bytes,
+            again: Again::default(),
             ends: Probe::new(),
             metadata: Probe::new(),
             was_missing: false,
@@ -373,6 +377,8 @@ impl TopicFeed {
             let has_headers = dataflow.passes_headers(id.source)
                 && entries[..count].iter().any(|it| 0 < it.header_count);
             let headers = has_headers.then(|| pack_headers(taken.clone()));
+            let writers = || reader::writers(slice.chunk(), &entries[..count]);
+            let writers = dataflow.interleaves(id).then(writers);
             if let Some(skipped) = &mut self.skipped {
                 let mut offsets = decoded.undecodable.iter().map(|it| it.offset).peekable();
                 let bad = taken
@@ -382,20 +388,36 @@ impl TopicFeed {
             }
             drop(taken);
             partition.take(count);
-            let undecodable = decoded.undecodable.into_iter();
-            let input = Input {
-                rows: decoded.rows,
-                undecodable: undecodable.map(|it| (it.offset, it.reason)).collect(),
-                headers: headers.unwrap_or_default(),
-            };
+            let mut input = input_of(decoded);
+            input.headers = headers.unwrap_or_default();
+            input.writers = writers.unwrap_or_default();
             dataflow.push(id, input, now_ms)?;
         }
         Ok(records)
     }
 
+    /// Reads the first records of `Dataflow::wanted_again`.
+    pub(super) async fn push_again(
+        &mut self,
+        dataflow: &mut Dataflow,
+        id: PartitionId,
+        offsets: Range<i64>,
+    ) -> Result {
+        let partition = TopicPartition::new(self.topic.name.as_str(), id.partition);
+        let read = (self.again).read(&self.cluster, self.fetch_bytes, partition, offsets);
+        let (runs, covered) = read.await?;
+        let records = || runs.iter().flat_map(|it| it.records());
+        let mut input = input_of(self.decoder.decode(records())?);
+        if dataflow.passes_headers(id.source) {
+            input.headers = pack_headers(records());
+        }
+        input.writers = runs.iter().flat_map(|it| it.writers()).collect();
+        Ok(dataflow.push_again(id, covered, &input)?)
+    }
+
     fn update_pauses(&mut self) -> Result {
         for (index, partition) in (0..).zip(&mut self.partitions) {
-            if partition.needs_pause(self.queue_limit_bytes) != partition.is_paused {
+            if partition.needs_pause(QUEUED_FETCHES * self.fetch_bytes) != partition.is_paused {
                 partition.is_paused = !partition.is_paused;
                 let id = [TopicPartition::new(self.topic.name.as_str(), index)];
                 match partition.is_paused {

@@ -80,6 +80,7 @@ async fn recover(task: &Task) -> Result<(Committer<'_>, Recovered)> {
     let mut feed = Feed::start(&worker.cluster, dataflow, query.options.start).await?;
     versions::watch(task, options.keeps_history, dataflow, &mut feed).await?;
     iceberg::prepare_feed(task, dataflow, &mut feed);
+    feed.follow(&worker.writers.borrow(), dataflow)?;
     if feed.topic_ids() != stored.progress.topic_ids {
         return Err(Failure::transient("an input topic was just created again"));
     }

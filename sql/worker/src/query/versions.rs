@@ -3,6 +3,8 @@
 //! A join of a stream with a table needs them, and so do the queries before it and a query that
 //! reads a derived table as a stream. `CREATE` delays compaction where it can.
 
+use std::ops::Range;
+
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::{Kind, Query, Start, StartOffsets};
 use ottla_sql_engine::{BadRow, Cause, Dataflow, PartitionId, Position};
@@ -10,6 +12,7 @@ use ottla_sql_query::{Feed, stored_offsets};
 
 use super::task::Task;
 use crate::failure::Result;
+use crate::log;
 use crate::topics::Configs;
 
 /// A run that starts this soon after its statement assumes that no compaction came between them.
@@ -41,11 +44,23 @@ pub(super) async fn watch(
         let stored = stored_offsets(cluster, &topic).await?;
         let created = created.filter(|it| it.topic_id == topic.id);
         let lag_ms = configs.number("min.compaction.lag.ms").unwrap_or(0);
+        let first = PartitionId {
+            source,
+            partition: 0,
+        };
+        let is_new = dataflow.merged_from(first).is_none();
+        if is_new && created.is_some_and(|it| starts_too_late(it, lag_ms, &stored)) {
+            log::warn(format_args!(
+                "query {} starts later than the min.compaction.lag.ms of topic {}, so it may miss \
+                 rows that have changed since its statement",
+                query.name, topic.name
+            ));
+        }
         let needed_from = (0..).zip(&stored).map(|(partition, stored)| {
             let id = PartitionId { source, partition };
             match (dataflow.merged_from(id), created) {
                 (merged, Some(created)) => {
-                    let first = first_needed(query, created, lag_ms, partition, stored.end);
+                    let first = first_needed(query, created, partition);
                     first.max(merged.unwrap_or(0))
                 }
                 // A query of an earlier release does not know the end at its statement.
@@ -57,26 +72,22 @@ pub(super) async fn watch(
     Ok(())
 }
 
-/// The first offset of a partition whose removal can change a result. `end` is its current end.
-fn first_needed(
-    query: &Query,
-    created: &StartOffsets,
-    lag_ms: u64,
-    partition: i32,
-    end: i64,
-) -> i64 {
+/// The first offset of a partition whose removal can change a result.
+fn first_needed(query: &Query, created: &StartOffsets, partition: i32) -> i64 {
     if query.looks_up() && !query.options.preload && query.options.start == Start::Earliest {
         // Old stream rows join old versions.
         return 0;
     }
-    let created_end = created.offsets.get(partition as usize).map_or(0, |it| *it);
+    created.offsets.get(partition as usize).map_or(0, |it| *it)
+}
+
+/// Whether a later record may have displaced a version that was current at the statement. The log
+/// does not tell that from earlier compaction, so it is no certain gap.
+fn starts_too_late(created: &StartOffsets, lag_ms: u64, stored: &[Range<i64>]) -> bool {
     let age_ms = created.time_ms.map_or(0, |it| now_ms().saturating_sub(it));
     let is_late = lag_ms.max(PROMPT_START_MS) < u64::try_from(age_ms).unwrap_or(0);
-    if is_late && created_end < end {
-        // A later record may have displaced the version that was current at the statement.
-        return 0;
-    }
-    created_end
+    let mut ends = created.offsets.iter().zip(stored);
+    is_late && ends.any(|(then, now)| *then < now.end)
 }
 
 /// The report for a result of `Feed::find_compacted`.
