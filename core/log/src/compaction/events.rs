@@ -99,10 +99,12 @@ impl Log {
     /// Returns whether a reader must wait because the segment is being replaced. If so, the reader
     /// is notified after the swap.
     pub(crate) fn defer_warming(&mut self, base: i64) -> bool {
+        // Removals delay the swap, and on a full disk they can take long.
+        let is_dropping = self.is_dropping();
         let compaction = self.compaction.running.as_deref_mut();
         let compaction = compaction.filter(|compaction| {
-            (compaction.step == CleanerStep::Ready || compaction.has_committed())
-                && compaction.replaces(base)
+            let is_imminent = compaction.step == CleanerStep::Ready && !is_dropping;
+            (is_imminent || compaction.has_committed()) && compaction.replaces(base)
         });
         compaction.is_some_and(|compaction| {
             compaction.waiting_readers.insert(base);

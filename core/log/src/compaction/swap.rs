@@ -25,8 +25,8 @@ impl Compaction {
         }
     }
 
-    /// Whether no index of the old segments is being loaded or written, and no stored inventory
-    /// lists them.
+    /// Whether no index of the old segments is being loaded or written, no stored inventory lists
+    /// them, and no crash can restore a deleted segment.
     pub(super) fn can_commit(&self, log: &Log) -> bool {
         let warming = |base: &i64| {
             log.sealed
@@ -34,6 +34,10 @@ impl Compaction {
                 .iter()
                 .any(|warming| warming.base() == *base)
         };
+        // Its records may belong to a transaction whose index entry the swap removes.
+        if log.is_dropping() {
+            return false;
+        }
         let group = self.group.as_ref();
         let indexed = |base: &i64| log.rewrites.has_index(*base);
         group.is_some_and(|group| {

@@ -650,6 +650,39 @@ fn with_an_abort() -> Disk {
 }
 
 #[test]
+fn deleted_segment_that_a_crash_restores_after_a_compaction_has_its_aborted_transaction() {
+    const MARKER: i64 = 20;
+    let mut disk = empty();
+    let metadata = b"version: 0\ntopic_id: CQkJCQkJCQkJCQkJCQkJCQ";
+    put(&mut disk, "t-0/partition.metadata", metadata);
+    for offset in 0..=MARKER + 1 {
+        let batch = match offset {
+            ..MARKER => transactional(1, offset as i32, offset, &["a"]),
+            MARKER => marker(1, offset, ABORT),
+            _ => Bytes::new(),
+        };
+        put(&mut disk, &format!("t-0/{offset:020}.log"), &batch);
+    }
+    let mut world = recovered(disk, 0, 1).restarted();
+    world.log.set_high_watermark(Offset(MARKER + 1));
+    world.log.advance_start(Offset(MARKER));
+    (world.log).retain(world.now, &mut world.fx, &mut world.events);
+    (world.log).clean(world.now, 1 << 20, Deletions::Expire, &mut world.fx);
+    assert!(world.log.is_dropping() && world.log.is_compacting());
+    let mut rng = Rng::new([1; 32]);
+    while world.log.is_dropping() || world.log.is_compacting() {
+        world.settle();
+        world.perform();
+        let log = recovered(world.disk.clone().cut(&mut rng), MARKER + 1, 1).log;
+        let start = log.start_offset();
+        if start < Offset(MARKER) {
+            assert_eq!(log.aborted(start, Offset(MARKER)).len(), 1);
+        }
+    }
+    assert_eq!(world.log.cleaned(), Offset(MARKER + 1));
+}
+
+#[test]
 fn reopened_log_is_not_compacted_below_an_uncommitted_marker() {
     let records = [
         transactional(1, 0, 0, &["a"]),
