@@ -259,6 +259,20 @@ fn later_version(value: &[u8]) -> Option<u32> {
     (VERSION < record.version && record.change.len() == 1).then_some(record.version)
 }
 
+/// The aggregate functions whose results depend on the order of their rows.
+pub const ORDERED_AGGREGATES: [&str; 10] = [
+    "array_agg",
+    "collect_list",
+    "collect_set",
+    "earliest_by_offset",
+    "first_value",
+    "last_value",
+    "latest_by_offset",
+    "string_agg",
+    "topk",
+    "topk_rows",
+];
+
 impl Query {
     /// The properties of a sink that writes an Iceberg table.
     pub fn iceberg(&self) -> Option<&Iceberg> {
@@ -284,6 +298,14 @@ impl Query {
     pub fn looks_up(&self) -> bool {
         let has = |kind| self.sources.iter().any(|it| it.kind == kind);
         has(Kind::Stream) && has(Kind::Table)
+    }
+
+    /// Whether its text names such a function. A false match only adds order to earlier queries.
+    fn may_have_ordered_aggregate(&self) -> bool {
+        let mut words = self
+            .sql
+            .split(|it: char| !it.is_alphanumeric() && it != '_');
+        words.any(|word| (ORDERED_AGGREGATES.iter()).any(|it| it.eq_ignore_ascii_case(word)))
     }
 
     /// The sources whose records cause its output. A table in a join with a stream is not one.
@@ -542,17 +564,23 @@ impl Catalog {
 
     /// Whether the order and the intermediate rows of a query's output can change the results of
     /// later queries. A join of a stream with a table sees each version of a row, and so does a
-    /// query that reads a table's topic as a stream. If both queries have old semantics, the output
-    /// stays as it was in their release.
+    /// query that reads a table's topic as a stream. An ordered aggregate sees the order of
+    /// several writers. If both queries have old semantics, the output stays as it was in their release.
     pub fn depends_on_history_of(&self, writer: &Query) -> bool {
         let mut reached = BTreeSet::from([&writer.output.topic]);
         let mut pending = vec![&writer.output];
+        let is_shared = |it: &&Relation| 1 < self.writers_of(&it.topic).count();
+        let passes_on_shared_order = || self.lineage(&writer.sources).iter().any(is_shared);
         while let Some(written) = pending.pop() {
             for reader in self.queries() {
                 for source in reader.sources.iter().filter(|it| it.topic == written.topic) {
                     let reads_changes = (written.kind, source.kind) == (Kind::Table, Kind::Stream);
                     let are_old = writer.old_semantics().and(reader.old_semantics()).is_some();
-                    if (reader.looks_up() || reads_changes) && !are_old {
+                    let needs_order = source.kind == Kind::Stream
+                        && reader.old_semantics().is_none()
+                        && reader.may_have_ordered_aggregate()
+                        && passes_on_shared_order();
+                    if (reader.looks_up() || reads_changes || needs_order) && !are_old {
                         return true;
                     }
                     if reached.insert(&reader.output.topic) {

@@ -41,7 +41,7 @@ mod user_function;
 mod variables;
 mod widening;
 
-pub use catalog::{Catalog, Change, Definition, Query, StartOffsets};
+pub use catalog::{Catalog, Change, Definition, ORDERED_AGGREGATES, Query, StartOffsets};
 pub use clauses::{Emit, OnError, QueryOptions, Start, Window, WindowShape, Within};
 pub use edits::Edited;
 pub use error::{Error, Position, Result};

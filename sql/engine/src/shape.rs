@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Aggregate, Expr, Filter, Join, LogicalPlan, Projection};
-use ottla_sql_dialect::StreamingPlan;
+use ottla_sql_dialect::{ORDERED_AGGREGATES, StreamingPlan};
 
 use crate::error::{Error, Result};
 
@@ -31,21 +31,10 @@ fn unsupported(node: &LogicalPlan) -> Error {
     ))
 }
 
-/// The aggregate functions whose results depend on the order of their rows.
-const ORDERED: [&str; 7] = [
-    "array_agg",
-    "collect_list",
-    "collect_set",
-    "earliest_by_offset",
-    "first_value",
-    "last_value",
-    "latest_by_offset",
-];
-
 impl<'a> Shape<'a> {
     pub(crate) fn has_ordered_aggregate(&self) -> bool {
         let is_ordered = |call: &Expr| match call.clone().unalias() {
-            Expr::AggregateFunction(it) => ORDERED.contains(&it.func.name()),
+            Expr::AggregateFunction(it) => ORDERED_AGGREGATES.contains(&it.func.name()),
             _ => false,
         };
         let mut calls = self.aggregate.iter().flat_map(|it| &it.aggr_expr);

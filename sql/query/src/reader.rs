@@ -223,18 +223,32 @@ impl Reader {
     /// the cluster's timeout is an error.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Run>>> {
         let started = Instant::now();
-        while let Some(consumer) = self.consumer.as_ref().filter(|_| 0 < self.remaining) {
-            let polled = consumer.poll(POLL_RECORDS, POLL_TIMEOUT).await?;
-            self.remaining = self.ends.remaining(consumer)?;
-            if let Some(Polled::Records(batch)) = polled {
-                let run = |it: &Slice| Run::before(it, self.ranges[it.chunk().partition()].end);
-                let runs = batch.slices().iter().map(run).filter(|it| 0 < it.len);
-                return Ok(Some(runs.collect()));
+        while 0 < self.remaining {
+            if let Some(runs) = self.poll().await? {
+                return Ok(Some(runs));
             }
             if self.timeout <= started.elapsed() {
-                consumer.check_idle(self.timeout)?;
+                self.check_idle(self.timeout)?;
             }
         }
         Ok(None)
+    }
+
+    /// Waits briefly for the next records. Offsets must remain.
+    pub(crate) async fn poll(&mut self) -> Result<Option<Vec<Run>>> {
+        let consumer = self.consumer.as_ref().expect("offsets remain");
+        let polled = consumer.poll(POLL_RECORDS, POLL_TIMEOUT).await?;
+        self.remaining = self.ends.remaining(consumer)?;
+        let Some(Polled::Records(batch)) = polled else {
+            return Ok(None);
+        };
+        let run = |it: &Slice| Run::before(it, self.ranges[it.chunk().partition()].end);
+        let runs = batch.slices().iter().map(run).filter(|it| 0 < it.len);
+        Ok(Some(runs.collect()))
+    }
+
+    /// Fails if an error has kept it from fetching for this long.
+    pub(crate) fn check_idle(&self, time: Duration) -> Result {
+        Ok((self.consumer.iter()).try_for_each(|it| it.check_idle(time))?)
     }
 }

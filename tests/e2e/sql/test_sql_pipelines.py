@@ -247,6 +247,24 @@ def test_backlog_of_two_writers_beyond_memory_is_joined_by_time_across_a_kill(br
     assert service.await_values("two", lambda values: count <= len(values)) == expected
 
 
+@pytest.mark.parametrize("source", ["ab", "passed"])
+def test_ordered_aggregates_follow_the_times_of_a_slow_writer(tmp_path: Path, source: str) -> None:
+    with offline(tmp_path) as sql:
+        sql.run("test", "-", stdin=f"""
+            CREATE STREAM a (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='a', {JSON});
+            CREATE STREAM b (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='b', {JSON});
+            CREATE STREAM ab AS SELECT * FROM a; INSERT INTO ab SELECT * FROM b;
+            CREATE STREAM passed AS SELECT * FROM ab WHERE v <> '';
+            CREATE TABLE newest AS SELECT k, latest_by_offset(v) AS v FROM {source} GROUP BY k;
+            CREATE TABLE joined AS SELECT k, string_agg(v, ',') AS v FROM {source} GROUP BY k;
+            PAUSE ab;
+            INSERT INTO a (ROWTIME, k, v) VALUES (10, 'k', 'first');
+            INSERT INTO b (ROWTIME, k, v) VALUES (20, 'k', 'second');
+            RESUME ab;
+            ASSERT ROWS newest VALUES ('k', 'second');
+            ASSERT ROWS joined VALUES ('k', 'first,second');""")
+
+
 def test_derived_table_keeps_the_versions_that_a_paused_join_needs(broker: Broker, service: Service) -> None:
     for it in ("kept_customers", "kept_unjoined"):
         fill(broker, it, **EAGER_COMPACTION)

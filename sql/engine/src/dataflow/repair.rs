@@ -54,6 +54,17 @@ impl Dataflow {
         self.merge.seek(id, offset);
     }
 
+    /// The offset after all processed records. It exceeds `offset` while a writer of an
+    /// interleaved partition is ahead.
+    pub fn furthest_offset(&self, id: PartitionId) -> Option<i64> {
+        self.merge.furthest_offset(id)
+    }
+
+    /// Makes the records from `end` on count as new, between the restoration and the first `push`.
+    pub fn truncate(&mut self, id: PartitionId, end: i64) {
+        self.merge.truncate(id, end);
+    }
+
     /// Discards the offsets of a source, between the restoration and the first `push`.
     pub fn forget_offsets(&mut self, source: usize) {
         self.merge.forget(source);

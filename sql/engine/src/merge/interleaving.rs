@@ -23,7 +23,10 @@ const RELEASED_RECORDS: usize = 4096;
 pub(super) struct Interleaving {
     /// The records that it has not released.
     pub(super) lanes: Lanes,
+    /// The round that has been read, and has records left.
     round: Option<Round>,
+    /// The round that is being read.
+    next: Option<Round>,
     released: Vec<Released>,
     /// The index in `released` of each offset.
     ranks: HashMap<i64, usize, foldhash::fast::RandomState>,
@@ -46,27 +49,27 @@ struct Released {
 }
 
 impl Interleaving {
-    /// During a round, only the records up to its end are wanted. Later ones could prolong it forever.
-    pub(super) fn wants(&self, position: Option<i64>, max_bytes: usize) -> bool {
-        match self.round {
-            Some(round) => position < Some(round.end),
-            None => self.lanes.bytes() < max_bytes,
+    /// A round wants no records while it is released, because they could prolong it forever.
+    pub(super) fn wants(&self, max_bytes: usize) -> bool {
+        self.round.is_none() && (self.next.is_some() || self.lanes.bytes() < max_bytes)
+    }
+
+    /// `latest` is the round that could start now, and `position` is the offset after the pushed
+    /// records. An end is often within an open transaction, so the next round is chosen early.
+    pub(super) fn follow(&mut self, latest: Option<Round>, position: Option<i64>) {
+        let first = self.lanes.first_offset();
+        let has_work = |round: &Round| first.is_some_and(|it| it < round.horizon);
+        self.round = self.round.filter(has_work);
+        self.next = self.next.filter(has_work).or(latest.filter(has_work));
+        if self.round.is_none() {
+            self.round = self.next.take_if(|it| Some(it.end) <= position);
         }
     }
 
-    /// The next records, once the query has processed the earlier ones. `latest` is the round that
-    /// could start now, and `position` is the offset after the pushed records.
-    pub(super) fn release(
-        &mut self,
-        latest: Option<Round>,
-        position: Option<i64>,
-        schema: &SchemaRef,
-    ) -> Result<Option<Input>> {
+    /// The next records, once the query has processed the earlier ones.
+    pub(super) fn release(&mut self, schema: &SchemaRef) -> Result<Option<Input>> {
         assert_eq!(self.processed, self.released.len());
-        let first = self.lanes.first_offset();
-        let has_work = |round: &Round| first.is_some_and(|it| it < round.horizon);
-        self.round = self.round.filter(has_work).or(latest.filter(has_work));
-        let Some(round) = self.round.filter(|it| Some(it.end) <= position) else {
+        let Some(round) = self.round else {
             return Ok(None);
         };
         let records = self.lanes.merge(round.horizon, RELEASED_RECORDS);

@@ -12,7 +12,7 @@ use datafusion::arrow::array::{Array, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{interleave_record_batch, take_record_batch};
 use datafusion::arrow::datatypes::SchemaRef;
 
-use super::partition::{offsets, times};
+use super::partition::{offsets, times, tombstones};
 use crate::error::Result;
 use crate::input::{Headers, Input, WriterId};
 
@@ -212,6 +212,7 @@ fn copy(writer: WriterId, input: &Input, places: &[Place]) -> Result<Vec<Record>
     let rows = Arc::new(take_record_batch(&input.rows, &indexes)?);
     let row_bytes = rows.get_array_memory_size() / rows.num_rows().max(1);
     let times = times(&rows);
+    let tombstones = tombstones(&rows);
     let mut records = Vec::with_capacity(places.len());
     let mut row = 0;
     for place in places {
@@ -219,7 +220,8 @@ fn copy(writer: WriterId, input: &Input, places: &[Place]) -> Result<Vec<Record>
         let mut bytes = size_of::<Record>() + headers.as_ref().map_or(0, |it| it.len());
         let mut time_ms = i64::MIN;
         let content = if place.is_row {
-            if times.is_valid(row) {
+            // A null value has no `TIMESTAMP` column, so its time may be unrelated to the others.
+            if times.is_valid(row) && !tombstones.value(row) {
                 time_ms = times.value(row);
             }
             bytes += row_bytes;

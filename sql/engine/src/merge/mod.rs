@@ -122,7 +122,7 @@ impl Merge {
 
     pub(crate) fn wants(&self, id: PartitionId) -> bool {
         let has_space = |it: &Partition| match &it.interleaving {
-            Some(interleaving) => interleaving.wants(it.position, self.lane_share()),
+            Some(interleaving) => interleaving.wants(self.lane_share()),
             None => it.chunks.is_empty() || it.queued_bytes < QUEUE_BYTES / self.partitions.len(),
         };
         self.find(id)

@@ -11,6 +11,17 @@ impl Merge {
         self.partitions[index].seek(offset);
     }
 
+    pub(crate) fn truncate(&mut self, id: PartitionId, end: i64) {
+        let index = self.add(id);
+        self.partitions[index].truncate(end);
+    }
+
+    pub(crate) fn furthest_offset(&self, id: PartitionId) -> Option<i64> {
+        let progress = &self.partitions[self.find(id).ok()?].progress;
+        let writers = progress.writers.values().copied();
+        writers.max().max(progress.offset)
+    }
+
     pub(crate) fn is_rewound(&self, id: PartitionId) -> bool {
         let progress = self.find(id).map(|it| &self.partitions[it].progress);
         progress.is_ok_and(|it| it.offset == Some(0) && it.reload_until.is_some())

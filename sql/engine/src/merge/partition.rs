@@ -55,7 +55,7 @@ pub(super) struct Partition {
     /// The headers of the queued records, in their order.
     headers: VecDeque<(i64, Headers)>,
     /// The offset after the pushed records.
-    pub(super) position: Option<i64>,
+    position: Option<i64>,
     end: Option<i64>,
     /// The first end that the caller reported with a horizon.
     load_until: Option<i64>,
@@ -138,10 +138,14 @@ impl Partition {
             horizon: horizon.min(end),
             end,
         });
-        while self.chunks.is_empty()
-            && let Some(interleaving) = &mut self.interleaving
-            && let Some(input) = interleaving.release(latest, self.position, schema)?
-        {
+        while let Some(interleaving) = &mut self.interleaving {
+            interleaving.follow(latest, self.position);
+            if !self.chunks.is_empty() {
+                break;
+            }
+            let Some(input) = interleaving.release(schema)? else {
+                break;
+            };
             // The headers that are left belong to records without a row.
             self.headers.clear();
             self.queued_bytes = 0;
@@ -261,7 +265,8 @@ impl Partition {
     }
 
     pub(super) fn set_blocked(&mut self, is_blocked: bool) {
-        self.is_passed_over = is_blocked && !self.rules.needs_order;
+        let needs_order = self.rules.needs_order || self.interleaving.is_some();
+        self.is_passed_over = is_blocked && !needs_order;
     }
 
     /// Returns the time for which the partition has been quiet, if it has nothing to process.
@@ -446,6 +451,13 @@ impl Partition {
         self.position = Some(offset);
     }
 
+    pub(super) fn truncate(&mut self, end: i64) {
+        self.seek(self.progress.offset.map_or(end, |it| it.min(end)));
+        for offset in self.progress.writers.values_mut() {
+            *offset = end.min(*offset);
+        }
+    }
+
     pub(super) fn restore(&mut self, value: &[u8]) -> Option<()> {
         self.progress = Progress::decode(value)?;
         self.stored = self.progress.clone();
@@ -487,7 +499,7 @@ pub(super) fn offsets(rows: &RecordBatch) -> &ScalarBuffer<i64> {
     pseudo_column(rows, 2).as_primitive::<Int64Type>().values()
 }
 
-fn tombstones(rows: &RecordBatch) -> &BooleanBuffer {
+pub(super) fn tombstones(rows: &RecordBatch) -> &BooleanBuffer {
     pseudo_column(rows, 3).as_boolean().values()
 }
 

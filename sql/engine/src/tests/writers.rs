@@ -106,7 +106,7 @@ fn write_at_random_speeds(shared: &mut Shared, random: &mut Random) -> (Vec<Stri
                 version = time.to_string();
             }
             2 => writer.push("?".to_owned()),
-            3 => writer.push(format!("{time} a -")),
+            3 => writer.push(format!("{} a -", random.below(5000))),
             _ => {
                 writer.push(format!("{time} a {time}"));
                 expected.push(format!("a {time} {version} @{time}"));
@@ -194,6 +194,36 @@ fn restart_skips_processed_records_after_the_writers_are_gone() {
     shared.position = 0;
     shared.fetch(10);
     assert_eq!(shared.run.commit(), ["a 2 null @10", "a 1 null @20"]);
+}
+
+#[test]
+fn truncation_makes_the_offsets_of_a_writer_that_is_ahead_new() {
+    let mut shared = Shared::new(LOOKUP, 1 << 20);
+    shared.write(1, "20 a 1");
+    shared.write(2, "10 a 2");
+    shared.fetch(10);
+    shared.run.flow.limit_steps(1);
+    shared.step();
+    shared.run.checkpoint().unwrap();
+    shared.restart();
+    assert_eq!(shared.run.flow.furthest_offset(shared.id), Some(2));
+    shared.run.flow.truncate(shared.id, 1);
+    shared.log[1].1 = "30 a 3".to_owned();
+    shared.fetch(10);
+    let expected = ["a 2 null @10", "a 1 null @20", "a 3 null @30"];
+    assert_eq!(shared.run.commit(), expected);
+}
+
+#[test]
+fn ordered_aggregate_waits_for_a_partition_with_an_open_transaction() {
+    let sql = "CREATE TABLE o AS SELECT k, latest_by_offset(v) AS v FROM s GROUP BY k";
+    let mut shared = Shared::new(sql, 1 << 20);
+    let blocked = shared.run.id("s", 1);
+    shared.run.flow.set_progress(blocked, 0, Some(1));
+    shared.run.flow.set_blocked(blocked, true);
+    shared.write(1, "20 a 1");
+    shared.fetch(10);
+    assert_eq!(shared.run.commit(), NONE);
 }
 
 #[test]

@@ -4,43 +4,58 @@ use std::ops::Range;
 
 use ottla_client::TopicPartition;
 
+use super::topic::SHORTEST_OUTAGE;
 use crate::cluster::Cluster;
 use crate::error::Result;
 use crate::reader::{Ranges, Reader, Run};
 
-/// It has no consumer before the first read.
 #[derive(Default)]
-pub(super) struct Again(Option<Reader>);
+pub(super) struct Again {
+    /// `None` before the first read.
+    reader: Option<Reader>,
+    /// The read that has no records yet.
+    pending: Option<(TopicPartition, Range<i64>)>,
+    /// The reason that it has none.
+    pub(super) outage: Option<String>,
+}
 
 impl Again {
-    /// Returns the first records in a range, and the part of it that they cover.
-    pub(super) async fn read(
+    /// Waits briefly for the first records in a range. Returns them with the offsets that they cover.
+    pub(super) async fn poll(
         &mut self,
         cluster: &Cluster,
         fetch_bytes: usize,
         id: TopicPartition,
         offsets: Range<i64>,
-    ) -> Result<(Vec<Run>, Range<i64>)> {
-        let ranges = Ranges::from([(id, offsets.clone())]);
-        let reader = match &mut self.0 {
+    ) -> Result<Option<(Vec<Run>, Range<i64>)>> {
+        let is_same = |it: &(TopicPartition, Range<i64>)| it.0 == id && it.1.start == offsets.start;
+        let pending = self.pending.take().filter(is_same);
+        let ranges = Ranges::from([(id.clone(), offsets.clone())]);
+        let reader = match &mut self.reader {
+            Some(reader) if pending.is_some() => reader,
             Some(reader) => reader.assign(ranges).map(|()| reader)?,
             None => {
                 let consumer = cluster
                     .consumer()
                     .set("max.partition.fetch.bytes", fetch_bytes);
-                self.0.insert(Reader::with(cluster, consumer, ranges)?)
+                self.reader.insert(Reader::with(cluster, consumer, ranges)?)
             }
         };
-        loop {
-            let Some(runs) = reader.next().await? else {
-                return Ok((Vec::new(), offsets));
-            };
-            if let Some(last) = runs.last().and_then(|it| it.records().last()) {
-                let covered = offsets.start..last.offset + 1;
-                // The consumer would prefetch records that the next read discards.
-                reader.assign(Ranges::new())?;
-                return Ok((runs, covered));
+        let (id, mut offsets) = pending.unwrap_or((id, offsets));
+        let runs = reader.poll().await?.unwrap_or_default();
+        match runs.last().and_then(|it| it.records().last()) {
+            Some(last) => offsets.end = last.offset + 1,
+            None if reader.remaining() == 0 => {}
+            None => {
+                let stall = reader.check_idle(SHORTEST_OUTAGE).err();
+                self.outage = stall.map(|it| format!("cannot read {id} again: {it}"));
+                self.pending = Some((id, offsets));
+                return Ok(None);
             }
         }
+        self.outage = None;
+        // The consumer would prefetch records that the next read discards.
+        reader.assign(Ranges::new())?;
+        Ok(Some((runs, offsets)))
     }
 }

@@ -28,7 +28,7 @@ const END_INTERVAL: Duration = Duration::from_millis(200);
 /// How often to look for new partitions, and for a deleted topic.
 const METADATA_INTERVAL: Duration = Duration::from_secs(1);
 /// A shorter one is a normal part of connecting or of a leader change.
-const SHORTEST_OUTAGE: Duration = Duration::from_secs(1);
+pub(super) const SHORTEST_OUTAGE: Duration = Duration::from_secs(1);
 const REGISTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The bytes of one fetch from all partitions. A merge needs records from each before it starts.
 const FETCH_ROUND_BYTES: usize = 16 << 20;
@@ -159,7 +159,8 @@ impl TopicFeed {
         let registry = self.registry_outage.as_ref().map(|it| it.0.as_str());
         let cluster = self.cluster_outage.as_ref();
         let cluster = cluster.filter(|it| SHORTEST_OUTAGE <= it.1.elapsed());
-        cluster.map(|it| it.0.as_str()).or(registry)
+        let cluster = cluster.map(|it| it.0.as_str());
+        cluster.or(self.again.outage.as_deref()).or(registry)
     }
 
     pub(super) fn has_offsets(&self, dataflow: &Dataflow) -> bool {
@@ -379,7 +380,8 @@ impl TopicFeed {
             let headers = has_headers.then(|| pack_headers(taken.clone()));
             let writers = || reader::writers(slice.chunk(), &entries[..count]);
             let writers = dataflow.interleaves(id).then(writers);
-            if let Some(skipped) = &mut self.skipped {
+            // An interleaving reads ahead without a limit.
+            if let Some(skipped) = self.skipped.as_mut().filter(|_| writers.is_none()) {
                 let mut offsets = decoded.undecodable.iter().map(|it| it.offset).peekable();
                 let bad = taken
                     .clone()
@@ -404,9 +406,12 @@ impl TopicFeed {
         offsets: Range<i64>,
     ) -> Result {
         let partition = TopicPartition::new(self.topic.name.as_str(), id.partition);
-        let read = (self.again).read(&self.cluster, self.fetch_bytes, partition, offsets);
-        let (runs, covered) = read.await?;
+        let read = (self.again).poll(&self.cluster, self.fetch_bytes, partition, offsets);
+        let Some((runs, covered)) = read.await? else {
+            return Ok(());
+        };
         let records = || runs.iter().flat_map(|it| it.records());
+        // The decoder has the schemas from the first read, so it needs no registry.
         let mut input = input_of(self.decoder.decode(records())?);
         if dataflow.passes_headers(id.source) {
             input.headers = pack_headers(records());

@@ -53,6 +53,7 @@ pub(super) async fn position(
                     dataflow.seek(id, stored.start);
                 }
                 gaps.extend(skip(dataflow, id, stored, may_skip));
+                check_writers(dataflow, id, stored.end, &query.name)?;
             }
         }
         let ends = query.table_ends.get(&topic.name);
@@ -100,6 +101,22 @@ fn restart(dataflow: &mut Dataflow, source: usize, stored: &[Range<i64>]) -> Bad
     }
 }
 
+/// No fetch fails if a truncation has removed only records beyond the offset, which the query has
+/// processed because their writer was ahead. It would then skip that writer's new records.
+fn check_writers(dataflow: &Dataflow, id: PartitionId, end: i64, query: &str) -> Result {
+    if dataflow.offset(id) <= Some(end) && Some(end) < dataflow.furthest_offset(id) {
+        let topic = &dataflow.sources()[id.source].relation.topic;
+        // A new leader's end can lag for a moment.
+        return Err(Failure::transient(format_args!(
+            "{topic}-{} ends at offset {end}, before records that the query has read: if it was \
+             truncated, run RESUME {} SKIP GAPS",
+            id.partition,
+            quote(query)
+        )));
+    }
+    Ok(())
+}
+
 /// Moves an offset into the stored range.
 fn skip(
     dataflow: &mut Dataflow,
@@ -110,22 +127,21 @@ fn skip(
     let offset = dataflow.offset(id)?;
     let topic = &dataflow.sources()[id.source].relation.topic;
     let name = format!("{topic}-{}", id.partition);
-    let (next, reason) = if offset < stored.start {
+    let reason = if offset < stored.start {
         let last = stored.start - 1;
-        let reason = format!(
+        dataflow.seek(id, stored.start);
+        format!(
             "retention has deleted the offsets {offset} to {last} of {name} before the query read \
              them"
-        );
-        (stored.start, reason)
-    } else if stored.end < offset && may_skip {
+        )
+    } else if Some(stored.end) < dataflow.furthest_offset(id) && may_skip {
         // A new leader's end can lag for a moment, so only a failed fetch stops a query for this.
         let end = stored.end;
-        let reason = format!("{name} was truncated to offset {end}, before the query's offset");
-        (end, reason)
+        dataflow.truncate(id, end);
+        format!("{name} was truncated to offset {end}, before the query's offset")
     } else {
         return None;
     };
-    dataflow.seek(id, next);
     Some(BadRow {
         position: Some(Position { id, offset }),
         cause: Cause::Gap,
