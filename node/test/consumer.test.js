@@ -194,6 +194,24 @@ test('a transaction rewinds after an abort and continues after a rebalance', asy
   assert.deepEqual(await committed(), [3])
 })
 
+test('a transaction reports a rebalance if its static member rejoins during the commit', async (t) => {
+  const { consumer, producer, fill, kafka, admin } = await setup(t, ['t', 'out'])
+  await fill(3)
+  const c = consumer({ groupInstanceId: 'one' })
+  const p = producer({ transactionalId: 'x' })
+  for await (const batch of c.batches()) {
+    // The producer retries with the first member id, until that has been replaced.
+    await kafka.refuse('TxnOffsetCommit', 'COORDINATOR_LOAD_IN_PROGRESS')
+    const result = p.transaction(batch, (tx) => tx.sendAll('out', ['aborted']))
+    await kafka.records('out', { count: 1, state: 'ongoing' })
+    await admin.removeMember({ group: 'g', instanceId: 'one' })
+    await kafka.waitForAssignment('g')
+    await kafka.heal()
+    assert.equal(await result, 'rebalanced')
+    break
+  }
+})
+
 test('a transaction rejects a batch that is not the latest', async (t) => {
   const { consumer, producer, fill } = await setup(t)
   await fill(2)

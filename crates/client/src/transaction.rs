@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_client_core::{Batch, Error, GroupOffsets, OffsetCommit, Outcome, Recovery};
+use ottla_client_core::{Batch, Error, ErrorCode, GroupOffsets, OffsetCommit, Outcome, Recovery};
 
 use crate::consumer::Consumer;
 use crate::link::{Flush, Owner};
@@ -62,6 +62,13 @@ impl Input {
             }
             Source::Group(offsets) => offsets.clone(),
         }))
+    }
+
+    /// Whether `error` has only rejected the former member id of a static member. The coordinator
+    /// fences that id once the consumer has lost its partitions and joined again. If another
+    /// instance has replaced the consumer instead, its next poll fails.
+    fn has_rejoined(&self, error: &Error) -> bool {
+        error.is(ErrorCode::FencedInstanceId) && self.offsets().is_err_and(|it| it.is_rebalance())
     }
 }
 
@@ -148,9 +155,10 @@ impl Transaction {
             }
             Err(error) => error,
         };
+        let is_rebalance = error.is_rebalance() || self.input.has_rejoined(&error);
         let is_aborted = self.request_abort();
         match error.recovery() {
-            Recovery::Abort if error.is_rebalance() && is_aborted => Ok(Ended::Rebalanced),
+            Recovery::Abort if is_rebalance && is_aborted => Ok(Ended::Rebalanced),
             Recovery::Retry if is_aborted => Err(error.with_recovery(Recovery::Abort)),
             Recovery::Retry => Err(error.with_recovery(Recovery::Fatal).unknown_if(true)),
             _ => Err(error.unknown_if(!is_aborted)),
