@@ -55,8 +55,8 @@ class Event(NamedTuple):
 class Load:
     """Produces events until it is finished. Event time rises, and each key has one partition."""
 
-    def __init__(self, cluster: Cluster, per_second: int) -> None:
-        self.producer = Producer({**cluster.servers, "enable.idempotence": True, "message.timeout.ms": 0})
+    def __init__(self, cluster: Cluster, per_second: int, linger_ms: int = 5) -> None:
+        self.producer = Producer({**cluster.servers, "enable.idempotence": True, "message.timeout.ms": 0, "linger.ms": linger_ms})
         self.random, self.per_tick = random.Random(SEED), per_second // 50
         self.events: list[Event] = []
         self.undecodable: list[tuple[int, int]] = []
@@ -99,8 +99,9 @@ class Load:
 class Faults:
     """Each fault starts at a random time after all queries have committed since the previous one."""
 
-    def __init__(self, cluster: Cluster, service: Service) -> None:
+    def __init__(self, cluster: Cluster, service: Service, queries: set[str] = QUERIES) -> None:
         self.cluster, self.service, self.random = cluster, service, random.Random(SEED)
+        self.queries = queries
 
     def inject(self, faults: Sequence[Callable[["Faults"], None]]) -> None:
         for fault in self.random.sample(faults, len(faults)):
@@ -122,7 +123,7 @@ class Faults:
                 lowest[key] = min(lowest.get(key, 0), count)
                 if lowest[key] < count:
                     advanced.add(key[1])
-            return advanced == QUERIES
+            return advanced == self.queries
 
         wait_until(have_all_advanced, "all queries to commit", 120, 0.05)
 

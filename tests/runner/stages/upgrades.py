@@ -12,18 +12,17 @@ from ..builds import ALSO
 from ..commands import Failed, output_of, run
 from ..e2e import HARNESS, slow_pytest
 from ..paths import CACHE, PYTHON, ROOT, TARGET, TESTS
-from ..prerequisites import kafka_jars, node_modules, programs, semver_checks
+from ..prerequisites import iceberg_readers, kafka_jars, node_modules, programs, semver_checks
 from ..stage import stage
-
-# The previous release asserts that it lacks this event of KafkaJS, which the package now has.
-OBSOLETE_ASSERTION = "assert.throws(() => consumer.on(consumer.events.FETCH, () => {}), /does not/)"
+from .sql import READERS
 
 
-@stage("tests/e2e/upgrade/*", "docs/upgrading.md", uses=(*HARNESS, *builds.RELEASED_SERVER, "ottla-sql"), kind="long")
+@stage("tests/e2e/upgrade/*", "docs/upgrading.md", uses=(*HARNESS, *builds.RELEASED_SERVER, "ottla-sql", READERS), kind="long")
 def upgrade() -> None:
-    """rolling upgrades from the previous release and back, with tiered topics and SQL; the commands continue from its files"""
+    """rolling upgrades from the previous release and back, with tiered topics, SQL and Iceberg; the commands continue from its files"""
     programs("openssl")
     kafka_jars()
+    iceberg_readers()
     slow_pytest("upgrade", workers=2, OTTLA_SQL_BIN=builds.sql(),
                 OTTLA_PREVIOUS_BIN=previous_release.server(), OTTLA_PREVIOUS_SQL_BIN=previous_release.sql())
 
@@ -49,8 +48,6 @@ def old_node() -> None:
         shutil.copy(ROOT / "package.json", old)
         (old / "old-node" / "test").rename(old / "node" / "test")
         (old / "tests" / "node" / "node_modules").symlink_to(TESTS / "node" / "node_modules")
-        kafkajs = old / "node" / "test" / "runners" / "kafkajs.test.mjs"
-        kafkajs.write_text(kafkajs.read_text().replace(OBSOLETE_ASSERTION, ""))
         run("node", "--test", *sorted((old / "node" / "test").glob("*.test.js")), cwd=old)
         run("node", "node/test/install.mjs", old / "installed", cwd=old)
         run("node", "node/test/installed.mjs", old / "installed", cwd=old)
@@ -93,7 +90,7 @@ def semver() -> None:
             baseline.write_text(describe_api(old, old / "target"))
     current = CACHE / "api.json"
     current.write_text(describe_api(ROOT, TARGET / "api"))
-    # By Cargo's rules, 0.3 may break the programs of 0.2. Ours do not allow that.
+    # By Cargo's rules, 0.4 may break the programs of 0.3. Ours do not allow that.
     command = (str(checker), "semver-checks", "--release-type=minor", f"--current-rustdoc={current}")
     run(*command, f"--baseline-rustdoc={baseline}")
     check_new_variant_is_found(command, current)
