@@ -130,7 +130,8 @@ def check_lookup(service, topic, events, starts_late):
         own = [it for it in rows if events[it["ID"]].k == key]
         ids = [it.id for it in group]
         assert [it["ID"] for it in own] == (ids[-len(own):] if starts_late else ids)
-        # A join of release 0.3.0 does not wait for the table, which may still lack the key.
+        # The version is not fixed, because the producer writes its partitions out of time order.
+        # A join of release 0.3.0 also does not wait for the table, which may still lack the key.
         assert {(it["C"], it["TOTAL"]) for it in own} <= {(None, None), *(caused[it] for it in ids)}
 
 
@@ -186,12 +187,10 @@ def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous
             work()
 
     def upgrade():
-        """Returns the rows of a join that is created once all workers are upgraded."""
         replace_workers(SQL_BINARY)
         service.workers[0].http.run(NEW_LOOKUP)
         queries.add("NEW_LOOKUP")
         replace_nodes(BINARY)
-        return service.values("NEW_LOOKUP")
 
     def roll_back():
         assert "No known holes" in Cli(cluster.directory, cluster.address)("topic", "repair")
@@ -218,7 +217,7 @@ def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous
             service.await_values("COPY", len)
             with running([plain, ledger]) as writers, Sync(cluster, previous_sql) as sync:
                 work()
-                exact = upgrade()
+                upgrade()
                 if is_rolled_back:
                     roll_back()
                 sync.stop()
@@ -230,8 +229,6 @@ def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous
             service.workers[0].http.await_status(query, state="running", lag=0)
         check_queries()
 
-        caused = versions(load.events)
-        assert exact and [it for it in exact if (it["C"], it["TOTAL"]) != caused[it["ID"]]] == []
         sync.lake.sync()
         assert sorted(readers.values(sync.lake.table, "id", "k", "n", "t")) == load.events
         sync.lake.sql.binary = SQL_BINARY
