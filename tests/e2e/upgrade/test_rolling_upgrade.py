@@ -98,13 +98,13 @@ class Upgrading(Cluster):
         return Registry(node, (node.login.user, node.login.password))
 
     def add_tenant(self, node_id: int, user: str) -> None:
-        """Stores a SCRAM user, ACLs, a quota, a topic with a config and a schema through one node."""
+        """Stores a SCRAM user, ACLs, a quota, a topic with configs and a schema through one node."""
         cli = self.cli(node_id)
         with self.nodes[node_id].connect(SECONDS) as admin:
             add_scram_user(admin, user)
             grant(admin, [*full_access(user), Acl(f"User:{user}", Operation.ALL, Resource.TRANSACTIONAL_ID, "*")])
         cli("quota", "set", "--user", user, "producer_byte_rate=100000000")
-        cli("topic", "create", user, "-c", "retention.ms=123456789")
+        cli("topic", "create", user, "-c", "retention.ms=123456789", "-c", "flush.on.ack=false")
         assert self.registry(node_id).register(user, avro(name=user))["id"] == len(self.tenants) + 1
         self.tenants.append(user)
 
@@ -118,7 +118,8 @@ class Upgrading(Cluster):
             assert registry.get(f"/subjects/{user}/versions/1")["id"] == number
             with sasl_login(self.authority, user, SCRAM_512).connect(node.address, SECONDS) as raw:
                 assert [raw.topic(it).error_code for it in (user, "secret")] == [0, TOPIC_AUTHORIZATION_FAILED]
-        assert cli("--json", "topic", "describe", *self.tenants).count('"123456789"') == len(self.tenants)
+        described = cli("--json", "topic", "describe", *self.tenants)
+        assert described.count('"123456789"') == described.count('"flush.on.ack"') == len(self.tenants)
         assert len(cli.json("quota", "list")) == len(self.tenants)
         assert "987654321" in cli("cluster", "config", "--broker", node_id, "--all")
 
@@ -233,6 +234,7 @@ def test_rolling_restart_under_load_loses_nothing(cluster: Upgrading, previous: 
         if direction == "rollback":
             for node_id in NODES:
                 replace(node_id, BINARY)
+            assert "No known holes" in cluster.cli(1)("topic", "repair")
             target = previous
         work(controller=3, through=3)
         # In both mixed states, node 1 has the target binary and node 3 does not.
