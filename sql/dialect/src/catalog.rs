@@ -37,6 +37,8 @@ pub struct Catalog {
     pub(crate) functions: BTreeMap<String, Function>,
     pub(crate) types: BTreeMap<String, SqlType>,
     pub(crate) sink_tables: SinkTables,
+    #[serde(default)]
+    shared_topics: BTreeSet<String>,
 }
 
 /// A stream or table in the catalog.
@@ -415,6 +417,12 @@ impl Catalog {
             Change::Drop { name, .. } => {
                 self.relations.remove(name);
                 self.queries.remove(name);
+                let is_declared = |topic: &String| {
+                    self.relations
+                        .values()
+                        .any(|it| it.relation.topic == *topic)
+                };
+                self.shared_topics.retain(is_declared);
             }
             Change::Control { action, ids } => self.queries.retain(|name, query| {
                 if !ids.contains(&query.id) {
@@ -452,6 +460,12 @@ impl Catalog {
         query.skip_request = continued.and_then(|it| it.skip_request);
         if let Some(sink) = query.parquet_sink() {
             self.sink_tables.record(sink, &query.output, &query.sources);
+        }
+        let topic = &query.output.topic;
+        let is_insert = !self.relations.contains_key(&query.name);
+        let has_other_writer = self.writers_of(topic).any(|it| it.name != query.name);
+        if query.sink.is_none() && (is_insert || has_other_writer) {
+            self.shared_topics.insert(topic.clone());
         }
         self.queries.insert(query.name.clone(), query);
     }
@@ -569,7 +583,7 @@ impl Catalog {
     pub fn depends_on_history_of(&self, writer: &Query) -> bool {
         let mut reached = BTreeSet::from([&writer.output.topic]);
         let mut pending = vec![&writer.output];
-        let is_shared = |it: &&Relation| 1 < self.writers_of(&it.topic).count();
+        let is_shared = |it: &&Relation| self.shared_topics.contains(&it.topic);
         let passes_on_shared_order = || self.lineage(&writer.sources).iter().any(is_shared);
         while let Some(written) = pending.pop() {
             for reader in self.queries() {
@@ -590,6 +604,12 @@ impl Catalog {
             }
         }
         false
+    }
+
+    /// The topics that a query has shared with another writer: another query, or with `INSERT INTO`
+    /// also any producer. The order of their records depends on its speed, even after it has ended.
+    pub fn shared_topics(&self) -> &BTreeSet<String> {
+        &self.shared_topics
     }
 
     /// The queries that write a topic.

@@ -23,8 +23,10 @@ const MAX_REPORT_AGE_MS: i64 = 5000;
 #[derive(Default)]
 pub struct Writers {
     by_topic: BTreeMap<String, Vec<Writer>>,
-    /// The topics whose readers may need a horizon: joined ones, and those with several writers.
+    /// The topics that a persistent query joins.
     joined: BTreeSet<String>,
+    /// The result of `Catalog::shared_topics`.
+    shared: BTreeSet<String>,
 }
 
 /// The part of a query's status that concerns the readers of its output.
@@ -100,6 +102,14 @@ pub fn writes_row_time(query: &Query) -> bool {
 }
 
 impl Writers {
+    /// The caller then adds the catalog's queries.
+    pub fn new(catalog: &Catalog) -> Writers {
+        Writers {
+            shared: catalog.shared_topics().clone(),
+            ..Writers::default()
+        }
+    }
+
     /// Adds a query, with its last report.
     pub fn add(&mut self, query: &Query, reported: Reported) {
         if 1 < query.sources.len() {
@@ -119,9 +129,6 @@ impl Writers {
             writes_row_time: writes_row_time(query),
         };
         let topic = query.output.topic.clone();
-        if self.by_topic.contains_key(&topic) {
-            self.joined.insert(topic.clone());
-        }
         self.by_topic.entry(topic).or_default().push(writer);
     }
 
@@ -130,9 +137,9 @@ impl Writers {
         !self.of(relation).is_empty()
     }
 
-    /// Whether several queries write the relation's topic.
+    /// Whether the relation's topic can have the records of several writers.
     pub fn are_several(&self, relation: &Relation) -> bool {
-        1 < self.of(relation).len()
+        self.shared.contains(&relation.topic)
     }
 
     /// Whether a relation's rows have the event times of the input of its writers.
@@ -145,6 +152,9 @@ impl Writers {
         let all = self.of(relation).iter();
         let promises = all.map(|it| it.promise(relation, now_ms));
         let mut promise = promises.reduce(Promise::and).unwrap_or(Promise::NO_WRITER);
+        if self.are_several(relation) {
+            promise.disorder_ms = i64::MAX;
+        }
         // A writer's first report may precede that of the delaying query before it.
         for upstream in self.upstream([relation]) {
             let times = upstream.readers.iter().filter_map(|it| it.time);
@@ -191,10 +201,10 @@ impl Writers {
         }
     }
 
-    /// Whether a join may wait for the reports of a query.
+    /// Whether a later query may wait for the reports of a query.
     pub fn is_awaited(&self, query: &Query) -> bool {
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
-        for topic in &self.joined {
+        for topic in self.joined.union(&self.shared) {
             self.add_upstream(topic, &mut seen, &mut found);
         }
         seen.contains(query.output.topic.as_str())
@@ -317,7 +327,7 @@ impl WriterWatch {
 
     /// The writers in a catalog, as of the last poll.
     pub fn writers(&self, catalog: &Catalog) -> Writers {
-        let mut writers = Writers::default();
+        let mut writers = Writers::new(catalog);
         for query in catalog.queries() {
             writers.add(
                 query,

@@ -306,7 +306,7 @@ impl Sandbox {
     }
 
     fn writers(&self) -> Writers {
-        let mut writers = Writers::default();
+        let mut writers = Writers::new(&self.catalog);
         for it in &self.queries {
             writers.add(&it.query, it.report());
         }

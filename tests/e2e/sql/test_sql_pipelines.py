@@ -265,6 +265,23 @@ def test_ordered_aggregates_follow_the_times_of_a_slow_writer(tmp_path: Path, so
             ASSERT ROWS joined VALUES ('k', 'first,second');""")
 
 
+@pytest.mark.parametrize("ending", ["", "TERMINATE slow;"])
+def test_reader_that_is_behind_orders_the_rows_of_a_producer_and_a_query(tmp_path: Path, ending: str) -> None:
+    with offline(tmp_path) as sql:
+        sql.run("test", "-", stdin=f"""
+            CREATE STREAM a (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='a', {JSON});
+            CREATE STREAM s (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='s', {JSON});
+            INSERT INTO s WITH (QUERY_ID='SLOW') SELECT * FROM a;
+            CREATE TABLE newest AS SELECT k, latest_by_offset(v) AS v FROM s GROUP BY k;
+            CREATE TABLE counts AS SELECT k, count(*) AS n FROM s WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS) GROUP BY k;
+            PAUSE slow; PAUSE newest; PAUSE counts;
+            INSERT INTO a (ROWTIME, k, v) VALUES (1000, 'k', 'first');
+            INSERT INTO s (ROWTIME, k, v) VALUES (5000, 'k', 'second');
+            RESUME slow; {ending} RESUME newest; RESUME counts;
+            ASSERT ROWS newest VALUES ('k', 'second');
+            ASSERT ROWS counts (k, n) VALUES ('k', 1), ('k', 1);""")
+
+
 def test_derived_table_keeps_the_versions_that_a_paused_join_needs(broker: Broker, service: Service) -> None:
     for it in ("kept_customers", "kept_unjoined"):
         fill(broker, it, **EAGER_COMPACTION)

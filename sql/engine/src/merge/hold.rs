@@ -57,7 +57,10 @@ impl Hold {
             self.reached_ms = self.reached_ms.max(mark.watermark_ms);
             self.marks.swap(0, 1);
         }
-        let unread_ms = time_ms.saturating_sub(self.disorder_ms);
+        let unread_ms = match self.disorder_ms {
+            i64::MAX => i64::MIN,
+            disorder_ms => time_ms.saturating_sub(disorder_ms),
+        };
         let existing_ms = self.reached_ms.max(unread_ms);
         existing_ms.min(self.promise.watermark_ms)
     }
