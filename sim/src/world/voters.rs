@@ -85,7 +85,16 @@ impl World {
     pub(super) fn send_as_operator(&mut self, id: NodeId, listener: u16, frame: Bytes) {
         let (net, mut ctx) = self.network();
         let link = net.connect(OPERATOR, id, listener, &mut ctx);
-        let mechanism = self.script.security.as_ref().map(|it| it.controllers);
+        let is_broker = self.script.topology.node(id).role.is_broker();
+        let is_for_clients = is_broker && listener == 0;
+        let mechanism = self
+            .script
+            .security
+            .as_ref()
+            .map(|it| match is_for_clients {
+                true => it.brokers,
+                false => it.controllers,
+            });
         let (login, first) = PipelinedLogin::start(mechanism, accounts::NODE).unwrap_or_default();
         self.voter_changes
             .insert(link, ([first, frame].concat().into(), login));
