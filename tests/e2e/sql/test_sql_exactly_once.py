@@ -123,7 +123,7 @@ class Faults:
                 lowest[key] = min(lowest.get(key, 0), count)
                 if lowest[key] < count:
                     advanced.add(key[1])
-            return advanced == self.queries
+            return self.queries <= advanced
 
         wait_until(have_all_advanced, "all queries to commit", 120, 0.05)
 

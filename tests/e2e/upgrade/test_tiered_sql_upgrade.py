@@ -30,6 +30,8 @@ JOINS_AND_SINKS = f"""
     CREATE SINK upserted WITH (TARGET='lake', TABLE='upserted', TABLE_FORMAT='ICEBERG') AS SELECT * FROM report;
 """
 OLD_QUERIES = QUERIES | {"NEWEST", "REPORT", "OLD_LOOKUP", "APPENDED", "UPSERTED"}
+# On a new worker, a join waits for an earlier query that a worker of 0.3.0 runs. UPSERTED reads REPORT.
+WAITING = {"OLD_LOOKUP", "NEW_LOOKUP", "REPORT", "UPSERTED"}
 NEW_LOOKUP = f"SET 'auto.offset.reset' = 'latest'; CREATE STREAM new_lookup AS {LOOKUP}"
 
 
@@ -159,11 +161,11 @@ def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous
     ledger = TransactionalWriter(settings, "ledger", "ledger")
     queries = set(OLD_QUERIES)
 
-    def work():
+    def work(awaited=queries):
         spread_leaders(cluster)
         writers.await_progress()
         await_uploads(cluster)
-        Faults(cluster, service, queries).await_commits()
+        Faults(cluster, service, awaited).await_commits()
         sync.await_commit()
 
     def replace_nodes(binary):
@@ -184,7 +186,7 @@ def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous
         for worker in service.workers:
             worker.stop()
             worker.start()
-            work()
+            work(queries if worker is service.workers[-1] else queries - WAITING)
 
     def upgrade():
         replace_workers(SQL_BINARY)
