@@ -223,7 +223,7 @@ async fn persist(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<
     };
     task.warn([taken.warning, loss_warning].into_iter().flatten())
         .await?;
-    pipeline::prepare(task, catalog, query, &plan).await?;
+    pipeline::prepare(task, &replacer(task)?, catalog, query, &plan).await?;
     let name = query.name.clone();
     let id = query.id.clone();
     if catalog.has_already(&change) && !may_have_failed(task, &id).await? {

@@ -11,16 +11,17 @@ use ottla_sql_engine::Disorder;
 
 use crate::configs::Configs;
 use crate::error::{ErrorKind, Result};
+use crate::reader;
 use crate::replacement::Replacer;
 use crate::retention::Retention;
 use crate::task::Task;
-use crate::{ddl, reader};
 
 const LAG: &str = "min.compaction.lag.ms";
 
 /// Call it before the catalog gets the query.
 pub(crate) async fn prepare(
     task: &Task,
+    replacer: &Replacer,
     catalog: &Catalog,
     query: &Query,
     plan: &StreamingPlan,
@@ -36,8 +37,7 @@ pub(crate) async fn prepare(
     let mut lineage = catalog.lineage(&query.sources);
     let mut topics = BTreeSet::new();
     lineage.retain(|it| topics.insert(&it.topic));
-    let replacer = ddl::replacer(task)?;
-    task.warn(held_rows(&replacer, catalog, query, &lineage))
+    task.warn(held_rows(replacer, catalog, query, &lineage))
         .await?;
     for table in lineage.iter().filter(|it| it.kind == Kind::Table) {
         task.warn(several_writers(catalog, table)).await?;

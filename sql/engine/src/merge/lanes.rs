@@ -12,7 +12,7 @@ use datafusion::arrow::array::{Array, RecordBatch, UInt32Array};
 use datafusion::arrow::compute::{interleave_record_batch, take_record_batch};
 use datafusion::arrow::datatypes::SchemaRef;
 
-use super::partition::{offsets, times, tombstones};
+use super::columns::{offsets, times, tombstones};
 use crate::error::Result;
 use crate::input::{Headers, Input, WriterId};
 

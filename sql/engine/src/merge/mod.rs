@@ -10,6 +10,7 @@
 
 mod activity;
 mod clock;
+mod columns;
 mod hold;
 mod interleaving;
 mod lanes;

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch};
+use datafusion::arrow::array::{Array, ArrayRef, BooleanArray, Int64Array, RecordBatch};
 use datafusion::arrow::buffer::{BooleanBuffer, ScalarBuffer};
 use datafusion::arrow::compute::filter_record_batch;
-use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
+use datafusion::arrow::datatypes::SchemaRef;
 
 use super::activity::{Activity, SKEW_MS};
+use super::columns::{offsets, times, tombstones};
 use super::hold::Hold;
 use super::interleaving::{Interleaving, Round};
 use super::progress::Progress;
@@ -484,23 +485,6 @@ fn is_processed(progress: &Progress, interleaving: Option<&Interleaving>) -> imp
     move |offset| {
         Some(offset) < progress.offset || interleaving.is_some_and(|it| it.has_processed(offset))
     }
-}
-
-/// The pseudo-columns are last: the time, the partition, the offset and the tombstone.
-fn pseudo_column(rows: &RecordBatch, index: usize) -> &ArrayRef {
-    rows.column(rows.num_columns() - 4 + index)
-}
-
-pub(super) fn times(rows: &RecordBatch) -> &Int64Array {
-    pseudo_column(rows, 0).as_primitive()
-}
-
-pub(super) fn offsets(rows: &RecordBatch) -> &ScalarBuffer<i64> {
-    pseudo_column(rows, 2).as_primitive::<Int64Type>().values()
-}
-
-pub(super) fn tombstones(rows: &RecordBatch) -> &BooleanBuffer {
-    pseudo_column(rows, 3).as_boolean().values()
 }
 
 /// Moves the rows whose time no window or join accepts to `undecodable`.

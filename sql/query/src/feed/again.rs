@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use ottla_client::TopicPartition;
 
-use super::topic::SHORTEST_OUTAGE;
+use super::partition::SHORTEST_OUTAGE;
 use crate::cluster::Cluster;
 use crate::error::Result;
 use crate::reader::{Ranges, Reader, Run};

@@ -12,6 +12,8 @@ use super::holes::Holes;
 
 /// An older high watermark does not show that a partition is idle.
 pub(super) const MAX_END_AGE: Duration = Duration::from_secs(3);
+/// A shorter one is a normal part of connecting or of a leader change.
+pub(super) const SHORTEST_OUTAGE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Partition {

@@ -18,7 +18,7 @@ use ottla_sql_formats::{Decoder, Drift, Followed, Follower, Record, Schemas, pac
 use super::again::Again;
 use super::holes::Holes;
 use super::input_of;
-use super::partition::{MAX_END_AGE, Partition};
+use super::partition::{MAX_END_AGE, Partition, SHORTEST_OUTAGE};
 use super::probe::Probe;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind, Result};
@@ -27,8 +27,6 @@ use crate::reader::{self, POLL_RECORDS};
 const END_INTERVAL: Duration = Duration::from_millis(200);
 /// How often to look for new partitions, and for a deleted topic.
 const METADATA_INTERVAL: Duration = Duration::from_secs(1);
-/// A shorter one is a normal part of connecting or of a leader change.
-pub(super) const SHORTEST_OUTAGE: Duration = Duration::from_secs(1);
 const REGISTRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The bytes of one fetch from all partitions. A merge needs records from each before it starts.
 const FETCH_ROUND_BYTES: usize = 16 << 20;
