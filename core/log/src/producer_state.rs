@@ -392,6 +392,20 @@ impl Producers {
         }
     }
 
+    /// Forgets the open transactions that have no record at or after `end`.
+    pub(crate) fn forget_transactions_below(&mut self, end: Offset) {
+        let is_below = |(_, id): &(i64, ProducerId)| !self.may_have_records_from(*id, end);
+        let forgotten: Vec<_> = self.open.iter().copied().filter(is_below).collect();
+        for (_, id) in forgotten {
+            self.end_without_marker(id, end.0);
+        }
+    }
+
+    fn may_have_records_from(&self, id: ProducerId, start: Offset) -> bool {
+        let newest = self.by_id.get(&id).and_then(|known| known.batches.last());
+        newest.is_none_or(|batch| batch.last_offset >= start.0)
+    }
+
     /// A producer's epoch and that of its coordinator, or zeros if it is unknown.
     pub(crate) fn epochs_of(&self, id: ProducerId) -> (i16, i32) {
         let known = self.by_id.get(&id);
@@ -477,10 +491,7 @@ impl Producers {
         if self.open.is_empty() {
             return None;
         }
-        let is_there = |(_, id): &&(i64, ProducerId)| {
-            let newest = self.by_id.get(id).and_then(|known| known.batches.last());
-            newest.is_none_or(|batch| batch.last_offset >= start.0)
-        };
+        let is_there = |(_, id): &&(i64, ProducerId)| self.may_have_records_from(*id, start);
         let (first, _) = self.open.iter().find(is_there)?;
         Some(Offset(*first).max(start))
     }

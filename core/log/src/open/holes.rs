@@ -291,6 +291,10 @@ impl Opening {
     fn skip_hole(&mut self, offsets: Range<Offset>) {
         if offsets.start.max(self.log_start()) < offsets.end {
             self.log.skip_hole(offsets.start, self.epochs_certain_to());
+        } else if offsets.end <= self.log_start() {
+            // Nothing fills a deleted hole, so a marker in it would never end its transaction.
+            // Such a transaction has no record to hide, and its next batch opens it again.
+            self.log.producers.forget_transactions_below(offsets.end);
         }
         // The index is the only record of these outcomes now.
         let durable = offsets.start..offsets.end.min(self.was_durable_to());

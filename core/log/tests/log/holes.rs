@@ -429,6 +429,30 @@ fn producers_survive_the_deletion_of_a_skipped_hole() {
 }
 
 #[test]
+fn corrupt_marker_below_the_log_start_does_not_hold_back_the_next_transaction() {
+    for (log_start, first_unstable) in [(3, 3), (4, 5)] {
+        let mut world = World::new(LogConfig::default());
+        world.append_transactional(6, 0, 0);
+        world.append_transactional(7, 0, 0);
+        world.append_marker(7, true, 0);
+        world.append_transactional(6, 1, 0);
+        world.append(plain(1, 9, 999_000), 0).expect("appended");
+        world.run();
+        let (mut disk, batches, mut checkpoints) = crashed(world);
+        checkpoints.recovery_point = Offset(0);
+        checkpoints.log_start = Offset(log_start);
+        batches[2].corrupt(&mut disk);
+
+        let mut world = checkpoints.open(disk, 2);
+        assert!(!world.log.has_unreplayed_holes());
+        assert!(world.log.is_in_transaction(ProducerId(6), 0));
+        world.append_transactional(7, 1, 0);
+        let expected = Some(Offset(first_unstable));
+        assert_eq!(world.log.first_unstable_offset(), expected);
+    }
+}
+
+#[test]
 fn manifest_restores_the_leader_epochs_in_a_hole() {
     let (mut disk, batches, mut checkpoints) = regular(&[1, 2, 3, 3, 3, 3]);
     batches[..2].iter().for_each(|it| it.corrupt(&mut disk));

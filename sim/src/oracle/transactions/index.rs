@@ -172,13 +172,9 @@ fn check(scene: &Scene<'_>, replica: &ReplicaState, spans: &[Span]) -> Verdict {
         return Ok(());
     };
     let (dir, spans) = (&truth.log.dir, spans.iter().filter(|it| it.first < end));
-    // Recovery skips a corrupt marker below the log start offset without reporting a hole.
-    let damaged_from = scene.fault_log.damaged_from(partition);
-    let has_deleted_damage = damaged_from.is_some_and(|it| it < replica.log_start);
-    let may_lack_markers = has_deleted_damage || !truth.held_back_at.is_empty();
-    let earliest = |span: &Span| match may_lack_markers {
-        true => span.first_without_deleted_markers(spans.clone(), replica),
-        false => span.first,
+    let earliest = |span: &Span| match truth.held_back_at.is_empty() {
+        true => span.first,
+        false => span.first_without_deleted_markers(spans.clone(), replica),
     };
     let open = spans.clone().filter(|it| it.end >= end);
     let expected = open.map(earliest).min().unwrap_or(end);
