@@ -550,7 +550,8 @@ impl Log {
         }
         self.retention.removing = false;
         self.remove_dropped(fx);
-        if !self.retention.removing && self.retention.dropped.is_empty() {
+        // A log that is closing may have left segments to the next run.
+        if !self.is_dropping() && self.phase == LogPhase::Open {
             // Trim the leader epochs last, because until now a crash could have restored a segment.
             let first = self.segments.keys().next().copied().map(Offset);
             self.epochs

@@ -60,15 +60,20 @@ impl Log {
             LogPhase::Closing if self.will_reopen && !self.is_removing() => {
                 self.will_reopen = false;
                 self.retry_at = None;
+                self.leave_dropped(fx);
             }
             LogPhase::Offline(_) | LogPhase::Corrupt | LogPhase::Closing | LogPhase::Closed => {}
         }
     }
 
-    /// Like [`Log::stop`], but waits for space on a full disk instead of going offline.
+    /// Like [`Log::stop`], but waits for a segment's removal, and for space on a full disk instead
+    /// of going offline.
     pub fn stop_for_reopening(&mut self, now: Now, fx: &mut impl Emit) {
-        self.stop(now, fx);
         self.will_reopen = true;
+        // A second stop would stand for a shutdown.
+        if self.phase != LogPhase::Closing {
+            self.stop(now, fx);
+        }
     }
 
     /// The same, but without the indexes and the snapshot if possible, because
@@ -79,9 +84,13 @@ impl Log {
     }
 
     /// Defers the removal of dropped segments to the next run, since they are below the log start
-    /// offset. Does not wait for a removal in progress, which can be slow.
+    /// offset. A shutdown does not wait for a removal in progress, which can be slow.
     fn leave_dropped(&mut self, fx: &mut impl Emit) {
         self.retention.dropped.clear();
+        // The reopened log would list the segment, which could then vanish under it.
+        if self.will_reopen {
+            return;
+        }
         let in_flight = self.ops.forget_dropped();
         sometimes!(fx, "a shutdown did not wait for a segment's removal", if in_flight);
     }

@@ -289,11 +289,15 @@ impl Compaction {
         }
     }
 
+    /// Lets the readers that have waited for the swap try again.
+    fn release_readers(&mut self, log: &mut Log) {
+        let readers = std::mem::take(&mut self.waiting_readers);
+        log.sealed.retry_readers.extend(readers);
+    }
+
     /// Ends the compaction. `upto` is the offset that it reached, or `None` if it was aborted.
     fn end(&mut self, log: &mut Log, upto: Option<Offset>) {
-        log.sealed
-            .retry_readers
-            .extend(std::mem::take(&mut self.waiting_readers));
+        self.release_readers(log);
         if let Some(upto) = upto {
             log.compaction.cleaned = upto;
             log.compaction.tombstones = self.tombstones_left(log);

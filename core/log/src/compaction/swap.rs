@@ -19,6 +19,9 @@ impl Compaction {
                 step => self.take_step(log, step, fx),
             };
         }
+        if self.step == CleanerStep::Ready && log.is_dropping() {
+            self.release_readers(log);
+        }
         if self.step == CleanerStep::Ready && self.can_commit(log) {
             sometimes!(fx, "a compacted segment's swap began");
             self.take_step(log, CleanerStep::Committing, fx);
@@ -173,8 +176,7 @@ impl Compaction {
     /// Finishes a swap after the new segment has its final name.
     pub(super) fn on_group_replaced(&mut self, log: &mut Log, fx: &mut impl Emit) {
         let base = self.group.take().map_or(0, |group| group.made.base);
-        let requested = std::mem::take(&mut self.waiting_readers);
-        log.sealed.retry_readers.extend(requested);
+        self.release_readers(log);
         log.write_indexes(base);
         log.cool(fx);
         if log.phase == LogPhase::Closing {

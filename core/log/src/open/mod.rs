@@ -56,6 +56,8 @@ const OPENING: &str = "loading the log";
 pub(crate) enum OpeningStage {
     Directory,
     Listing,
+    /// Waiting for a sync of the directory, after which these operations clear it.
+    ListingSynced(Vec<DiskOp>),
     /// Waiting for this many removals and renames, after which the directory is synced.
     Clearing(usize),
     ClearingSynced,
@@ -330,6 +332,7 @@ impl Opening {
         let going = match std::mem::replace(&mut self.stage, OpeningStage::Directory) {
             stage @ (OpeningStage::Directory
             | OpeningStage::Listing
+            | OpeningStage::ListingSynced(_)
             | OpeningStage::Clearing(_)
             | OpeningStage::ClearingSynced) => self.on_entries(stage, result, fx),
             OpeningStage::Epochs(load) => self.on_epochs(load, result, fx),
@@ -483,6 +486,7 @@ impl Opening {
                 }
             }
             (OpeningStage::Directory, _) => self.list(fx),
+            (OpeningStage::ListingSynced(ops), _) => self.clear(ops, fx),
             (OpeningStage::Clearing(more), _) if more > 1 => {
                 self.stage = OpeningStage::Clearing(more - 1)
             }

@@ -7,6 +7,8 @@
 //!
 //! Invariants:
 //! - No data loss: no file is removed if it holds the only copy of any record.
+//! - Durable evidence: the directory is synced before the first removal. A killed process may have
+//!   removed a segment without a sync, and a power loss must not restore it without its indexes.
 //! - Removal order: a `.swap` file that is invalid because a `.cleaned` file exists is durably
 //!   removed before the `.cleaned` file. On its own, the `.swap` file would look valid.
 
@@ -50,13 +52,19 @@ impl Opening {
             }
         }
         sometimes!(fx, "a crash had interrupted a compaction", if smallest_cleaned(self).is_some());
+        if ops.is_empty() && self.orphans.is_empty() {
+            return self.load_small_files(fx);
+        }
+        self.stage = OpeningStage::ListingSynced(ops);
+        let sync = DiskOp::SyncDir(self.log.directory.dir);
+        self.log.ops.issue(PendingOp::Opening, sync, fx);
+    }
+
+    /// Issues one round of removals and renames.
+    pub(crate) fn clear(&mut self, ops: Vec<DiskOp>, fx: &mut impl Emit) {
         if ops.is_empty() {
             return self.clear_rest(fx);
         }
-        self.clear(ops, fx);
-    }
-
-    fn clear(&mut self, ops: Vec<DiskOp>, fx: &mut impl Emit) {
         sometimes!(fx, "recovery removed orphaned files");
         self.stage = OpeningStage::Clearing(ops.len());
         for op in ops {

@@ -1,7 +1,7 @@
 //! Retention, DeleteRecords, shutdown and removal.
 
 use ottla_log::{LogConfig, LogEvent, LogPhase, Start};
-use ottla_machine::{Fault, LeaderEpoch, Offset, Rng};
+use ottla_machine::{DiskOp, Fault, LeaderEpoch, Offset, Rng};
 
 use crate::harness::{World, empty, idempotent, now_at, plain, put};
 
@@ -544,6 +544,28 @@ fn removal_at_any_time_leaves_no_files() {
         assert_eq!(world.events.last(), Some(&LogEvent::Closed));
         assert!(world.disk.names("t-0").is_empty(), "after {steps} steps");
         assert!(world.append(plain(1, 1, 0), 0).is_err());
+    }
+}
+
+#[test]
+fn only_a_log_that_will_reopen_awaits_a_removal() {
+    for will_reopen in [false, true] {
+        let mut world = filled(LogConfig::default()).restarted();
+        world.log.set_high_watermark(world.log.written());
+        world.log.advance_start(Offset(4));
+        world.log.retain(world.now, &mut world.fx, &mut Vec::new());
+        let is_removal = |(_, op): &mut (_, DiskOp)| matches!(op, DiskOp::Remove { name, .. } if name.as_str().ends_with(".log"));
+        let slow: Vec<_> = world.fx.ops.extract_if(.., is_removal).collect();
+        assert_eq!(slow.len(), 1);
+        match will_reopen {
+            true => world.log.stop_for_truncation(world.now, &mut world.fx),
+            false => world.log.stop(world.now, &mut world.fx),
+        }
+        world.run();
+        assert_eq!(world.log.phase() == LogPhase::Closing, will_reopen);
+        world.fx.ops.extend(slow);
+        world.run();
+        assert_eq!(world.log.phase(), LogPhase::Closed);
     }
 }
 

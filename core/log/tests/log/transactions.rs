@@ -237,31 +237,35 @@ fn deleted_segment_that_a_crash_restores_has_its_aborted_transactions() {
         segment_bytes: 200,
         ..LogConfig::default()
     };
-    let mut restored = 0;
-    for seed in 0..200 {
-        let mut world = World::new(config.clone());
-        world.transact(7, 0, 0);
-        world.end(end(7, 1, false)).expect("it is open");
-        for _ in 0..3 {
-            world.append(plain(1, 100, 1), 0).expect("a batch");
-        }
-        let mut world = world.restarted();
-        world.commit();
-        let from = world.log.recovery_point();
-        world.log.advance_start(Offset(2));
-        let mut rng = Rng::new([1; 32]).child(seed);
-        world.shuffled = true;
-        world.rng = rng.child(1);
-        (world.log).retain(world.now, &mut world.fx, &mut world.events);
-        for _ in 0..rng.below(8) {
+    let mut world = World::new(config.clone());
+    world.transact(7, 0, 0);
+    world.end(end(7, 1, false)).expect("it is open");
+    for _ in 0..3 {
+        world.append(plain(1, 100, 1), 0).expect("a batch");
+    }
+    world.stop();
+    let start = Start::Recover {
+        from: world.log.recovery_point(),
+        log_start: Offset(0),
+        show: false,
+    };
+    let step = |world: &mut World, steps: u64| {
+        for _ in 0..steps {
             world.settle();
             world.perform();
         }
-        let start = Start::Recover {
-            from,
-            log_start: Offset(0),
-            show: false,
-        };
+    };
+    let mut restored = 0;
+    for seed in 2..2000 {
+        let mut rng = Rng::new([1; 32]).child(seed);
+        let mut world = World::opened(world.disk.clone().killed(), config.clone(), start, seed);
+        world.commit();
+        world.log.advance_start(Offset(2));
+        (world.log).retain(world.now, &mut world.fx, &mut world.events);
+        step(&mut world, rng.below(8));
+        // The power fails during the recovery from a kill, or before it.
+        let mut world = World::over(world.disk.killed(), config.clone(), start, seed);
+        step(&mut world, rng.below(8));
         let log = World::opened(world.disk.cut(&mut rng), config.clone(), start, seed).log;
         if log.start_offset() == Offset(0) {
             assert_eq!(log.aborted(Offset(0), Offset(2)), [(7, 0)], "seed {seed}");
