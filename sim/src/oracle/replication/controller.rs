@@ -223,9 +223,10 @@ impl Controller {
         if is_fast && was_refused || fault_log.stops_since(self.ready_since[index(broker)]) {
             return Ok(());
         }
-        // A broker with a stalled disk requests fencing.
+        // A broker with a stalled disk requests fencing, until its next check finds the recovery.
         let timeout = setting(scene, "log.dir.stall.timeout.ms", 15_000) * MS;
-        if fault_log.stalled_until() >= self.ready_since[index(broker)]
+        let check_interval = (timeout / 10).min(1_000 * MS);
+        if fault_log.stalled_until() + check_interval >= self.ready_since[index(broker)]
             && fault_log.stalled_for() >= timeout / 2
         {
             return Ok(());
