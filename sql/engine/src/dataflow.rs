@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::SessionState;
-use ottla_sql_dialect::StreamingPlan;
+use ottla_sql_dialect::{Semantics, StreamingPlan};
 
 use crate::audit::Place;
 use crate::budget::Budget;
@@ -46,6 +46,7 @@ pub struct Dataflow {
     operators: Operators,
     delay: Delay,
     options: Options,
+    semantics: Semantics,
     evaluation: Arc<Evaluation>,
     layout: String,
     fingerprint: Fingerprint,
@@ -99,6 +100,7 @@ impl Dataflow {
             delay: Delay::new(plan, operators.joins.iter().map(|it| it.delay_ms()).sum()),
             operators,
             options: options.clone(),
+            semantics: plan.semantics,
             evaluation: Evaluation::of(state),
             layout,
             fingerprint,
@@ -115,6 +117,11 @@ impl Dataflow {
             memory_limit: options.limits.state_bytes,
             was_full: false,
         })
+    }
+
+    /// The rules of the release that created the query.
+    pub fn semantics(&self) -> Semantics {
+        self.semantics
     }
 
     /// The relations that the query reads.
@@ -314,7 +321,8 @@ impl Dataflow {
     }
 
     /// Reports whether the partition's unread records cannot be fetched, because of an open
-    /// transaction or an outage. A query without a window or join then continues without them.
+    /// transaction or an outage. A query whose result does not depend on the order of its
+    /// partitions then continues without them.
     pub fn set_blocked(&mut self, id: PartitionId, is_blocked: bool) {
         self.merge.set_blocked(id, is_blocked);
     }

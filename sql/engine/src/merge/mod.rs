@@ -1,7 +1,8 @@
 //! Merges the input partitions into one sequence, by the event time of each partition's next row.
 //! Ties go to tables, then to the earlier source and the lower partition. The merge waits for a
 //! partition with unread records, so the sequence does not depend on the timing of fetches.
-//! Only a query without a window, a join or a history passes over one that cannot be fetched.
+//! Only a query without a window, a join, a history or an interleaving passes over one that cannot
+//! be fetched.
 //!
 //! A topic that a query writes can be at its end although older rows will follow: the writer may
 //! be behind, or may hold rows back as an outer join does. A join waits for the first with a

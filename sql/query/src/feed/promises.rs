@@ -31,7 +31,8 @@ impl Promises {
         dataflow: &mut Dataflow,
     ) {
         for (source, topic) in topics.iter().enumerate() {
-            let promise = writers.promise(&dataflow.sources()[source].relation, now_ms());
+            let relation = &dataflow.sources()[source].relation;
+            let promise = writers.promise(relation, dataflow.semantics(), now_ms());
             topic
                 .partitions()
                 .for_each(|it| dataflow.set_promise(it, promise));
