@@ -132,7 +132,7 @@ def check_lookup(service, topic, events, starts_late):
         own = [it for it in rows if events[it["ID"]].k == key]
         ids = [it.id for it in group]
         assert [it["ID"] for it in own] == (ids[-len(own):] if starts_late else ids)
-        # The version is not fixed, because the producer writes its partitions out of time order.
+        # The version is not fixed, because the producer writes its partitions out of time order. test_new_join.py has ordered input.
         # A join of release 0.3.0 also does not wait for the table, which may still lack the key.
         assert {(it["C"], it["TOTAL"]) for it in own} <= {(None, None), *(caused[it] for it in ids)}
 
