@@ -277,7 +277,9 @@ impl Relocator<'_> {
         // The reopened leader takes its ISR from the image, so the image must be current. It would
         // also take the outcome of an earlier proposal for that of its own.
         let is_current = |it: &Leader| !it.has_proposal() && !it.awaits_outcome();
-        let action = if replica.awaited().is_none() && replica.leader().is_none_or(is_current) {
+        // Closing waits for the removal of a segment, during which clients would wait without limit.
+        let is_idle = replica.awaited().is_none() && !replica.log().is_dropping();
+        let action = if is_idle && replica.leader().is_none_or(is_current) {
             sometimes!(fx, "a log was closed for its move");
             it.stage = RelocationStage::Closing;
             replica.log_mut().stop_for_reopening(now, fx);
