@@ -222,29 +222,32 @@ def test_query_before_a_join_takes_live_partitions_in_the_order_of_their_times(b
     assert [it["N"] for it in service.await_values("live_merged", lambda values: len(values) == 1000)] == list(range(1000))
 
 
-def test_backlog_of_two_writers_beyond_memory_is_joined_by_time_across_a_kill(broker: Broker, service: Service) -> None:
+@pytest.mark.parametrize("victim", ["worker", "broker"])
+def test_backlog_of_two_writers_beyond_memory_is_joined_by_time_across_a_kill(broker: Broker, service: Service, victim: str) -> None:
     count = 60_000
     for it, first in (("a", 0), ("b", 1)):
-        fill(broker, f"two_{it}", [record({"n": n}, "k", OLD_MS + n) for n in range(first, count, 2)])
-    fill(broker, "two_t", [record({"x": n}, "k", OLD_MS + n) for n in range(0, count, 1000)])
+        fill(broker, f"{victim}_{it}", [record({"n": n}, "k", OLD_MS + n) for n in range(first, count, 2)])
+    fill(broker, f"{victim}_t", [record({"x": n}, "k", OLD_MS + n) for n in range(0, count, 1000)])
     worker = service.worker(*QUICK_FAILOVER, "--max-query-memory", "2MB")
     worker.http.run(f"""
-        CREATE STREAM a (k STRING KEY, n INT) WITH (KAFKA_TOPIC='two_a', {JSON});
-        CREATE STREAM b (k STRING KEY, n INT) WITH (KAFKA_TOPIC='two_b', {JSON});
-        CREATE TABLE t (k STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='two_t', {JSON});
-        CREATE STREAM ab WITH (KAFKA_TOPIC='two_ab', PARTITIONS=1) AS SELECT * FROM a""")
-    service.await_values("two_ab", lambda values: len(values) == count // 2)
+        CREATE STREAM a (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{victim}_a', {JSON});
+        CREATE STREAM b (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{victim}_b', {JSON});
+        CREATE TABLE t (k STRING PRIMARY KEY, x INT) WITH (KAFKA_TOPIC='{victim}_t', {JSON});
+        CREATE STREAM ab WITH (KAFKA_TOPIC='{victim}_ab', PARTITIONS=1) AS SELECT * FROM a""")
+    service.await_values(f"{victim}_ab", lambda values: len(values) == count // 2)
     worker.stop()
-    service.sql.run("""INSERT INTO ab WITH (QUERY_ID='SLOW') SELECT * FROM b; PAUSE slow;
-        CREATE STREAM o WITH (KAFKA_TOPIC='two', PARTITIONS=1, PRELOAD=false) AS SELECT ab.k, n, x FROM ab JOIN t ON ab.k = t.k""")
+    service.sql.run(f"""INSERT INTO ab WITH (QUERY_ID='SLOW') SELECT * FROM b; PAUSE slow;
+        CREATE STREAM o WITH (KAFKA_TOPIC='{victim}', PARTITIONS=1, PRELOAD=false) AS SELECT ab.k, n, x FROM ab JOIN t ON ab.k = t.k""")
     worker.start()
     worker.http.await_status("O", watermark_held_by="SLOW (paused)")
     worker.http.run("RESUME slow")
-    service.await_values("two", len)
-    worker.kill()
-    worker.start()
+    service.await_values(victim, len)
+    # The join is now reading its backlog a second time.
+    process = worker if victim == "worker" else broker
+    process.kill()
+    process.start()
     expected = [{"N": n, "X": n - n % 1000} for n in range(count)]
-    assert service.await_values("two", lambda values: count <= len(values)) == expected
+    assert service.await_values(victim, lambda values: count <= len(values)) == expected
 
 
 @pytest.mark.parametrize("source", ["ab", "passed"])
