@@ -21,7 +21,7 @@ from typing import Any
 from brokers import Broker, Ottla
 from clients import Tools
 from load import JIT_THREADS
-from measuring import PARTITIONS, RECORD, Shipped, settled, show
+from measuring import PARTITIONS, RECORD, STOPPABLE, Shipped, settled, show, suspended
 from wire import Connection
 
 MEMBERS, TOPICS, PARTITIONS_PER_TOPIC = 1_000, 10, 1_000
@@ -34,6 +34,7 @@ SETTINGS = {"group.share.heartbeat.interval.ms": "50", "group.share.min.heartbea
             "group.consumer.session.timeout.ms": "600000", "group.consumer.max.session.timeout.ms": "600000"}
 
 Figures = dict[str, float]
+Nodes = Mapping[str, tuple[Broker, Connection]]
 
 
 def cpu_seconds(node: Broker) -> float:
@@ -149,18 +150,22 @@ def share_group(node: Broker, connection: Connection, tools: Tools) -> Callable[
 
 
 @contextlib.contextmanager
-def both_brokers(directory: Path) -> Iterator[Mapping[str, tuple[Broker, Connection]]]:
+def both_brokers(directory: Path) -> Iterator[Nodes]:
     with contextlib.ExitStack() as stack:
         nodes = {}
         for name, kind in (("ottla", Ottla), ("kafka", Shipped)):
-            node = kind(directory / name, settings=SETTINGS).start()
+            node = kind(directory / name, settings=SETTINGS | STOPPABLE).start()
             stack.callback(node.kill)
             nodes[name] = node, stack.enter_context(Connection(node.address, 120))
         yield nodes
 
 
-def compare(rounds: int, warmups: int, runs: Mapping[str, Callable[[], Figures]]) -> None:
-    results = [{name: run() for name, run in runs.items()} for _ in range(warmups + rounds)][warmups:]
+def compare(rounds: int, warmups: int, nodes: Nodes, runs: Mapping[str, Callable[[], Figures]]) -> None:
+    def alone(name: str) -> Figures:
+        with suspended([node.pid for other, (node, _) in nodes.items() if other != name]):
+            return runs[name]()
+
+    results = [{name: alone(name) for name in runs} for _ in range(warmups + rounds)][warmups:]
     for what in results[0]["ottla"]:
         for name in runs:
             show(f"{name}: {what}", [result[name][what] for result in results], "")
@@ -169,6 +174,6 @@ def compare(rounds: int, warmups: int, runs: Mapping[str, Callable[[], Figures]]
 
 def measure(directory: Path, tools: Tools, rounds: int) -> None:
     with both_brokers(directory / "share") as nodes:
-        compare(rounds, 3, {name: share_group(*node, tools) for name, node in nodes.items()})
+        compare(rounds, 3, nodes, {name: share_group(*node, tools) for name, node in nodes.items()})
     with both_brokers(directory / "large") as nodes:
-        compare(rounds, 3, {name: large_group(*node) for name, node in nodes.items()})
+        compare(rounds, 3, nodes, {name: large_group(*node) for name, node in nodes.items()})

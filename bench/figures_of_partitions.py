@@ -5,8 +5,8 @@ JSON object per run appended to the results file. `partitions_report.py` summari
 
 Kafka starts once per cluster size and is warmed up; each result has the share of its CPU time that
 the JIT compiler still took. Ottla needs no warm-up, and starts on an empty directory for each partition count. Both
-then have one topic of that size, and take turns at short runs. The other broker idles meanwhile,
-and each result has the CPU time that it took. Dirty pages are written back before each run, so
+then have one topic of that size, and take turns at short runs. The other broker is stopped meanwhile.
+Three nodes would elect new leaders, so they only idle, and each result has their CPU time. Dirty pages are written back before each run, so
 that no run pays for an earlier one.
 """
 
@@ -33,7 +33,7 @@ from certificates import Authority
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from figures_of_clusters import IDLE, SETTINGS, Cluster
 from load import JavaClients, OttlaBench, Shape, Topic
-from measuring import RECORD, Shipped, compiled, settled
+from measuring import RECORD, STOPPABLE, Shipped, compiled, settled, suspended
 from partitions_report import FLOOR, KAFKA, SYNCED_KAFKA, unsynced
 from wire import Connection
 
@@ -92,7 +92,7 @@ def running(directory: Path, kind: type[Broker], nodes: int, settings: Mapping[s
     """Starts brokers on an empty directory, and kills them at the end."""
     if nodes == 1:
         cluster = Cluster(directory)
-        node = cluster.nodes[1] = kind(directory, settings=settings)
+        node = cluster.nodes[1] = kind(directory, settings={**STOPPABLE, **settings})
         if has_tls:
             secured.listen(node, {"PLAINTEXT": "PLAINTEXT", "SSL": "SSL", "CONTROLLER": "PLAINTEXT"})
             node.settings |= secured.tls_settings(Authority(directory / "ca"))
@@ -286,7 +286,9 @@ class Matrix:
         if cell == "cold":
             evict(*replicas(topic))
         generator = self.java if cell in JAVA_CELLS else self.bench
-        measured = generator.run(topic, shape, options.seconds, bystanders, options.profiler if broker == self.label else "")
+        profiler = options.profiler if broker == self.label else ""
+        with suspended(bystanders if len(topic.pids) == 1 else ()):
+            measured = generator.run(topic, shape, options.seconds, bystanders, profiler)
         self.report(broker, cell, topic, {"rate": shape.rate, **measured})
 
     def floor(self) -> None:

@@ -7,13 +7,12 @@ interval, and has too much old data to finish one between two rounds, so it read
 import contextlib
 import json
 import os
-import signal
 import subprocess
 import time
 from pathlib import Path
 
 from brokers import Broker, Ottla, clean_environment
-from measuring import RECORD, processor_ns, show
+from measuring import RECORD, processor_ns, show, suspended
 from wire import Connection
 
 SETTING = "log.scrub.bytes.per.second"
@@ -42,11 +41,8 @@ def megabytes_per_second(node: Broker, seconds: float) -> float:
 
 def in_turn(node: Broker, other: Broker, seconds: float) -> float:
     """The nodes share a disk, so the other one must neither scrub nor delete its last topic meanwhile."""
-    os.kill(other.pid, signal.SIGSTOP)
-    try:
+    with suspended([other.pid]):
         return megabytes_per_second(node, seconds)
-    finally:
-        os.kill(other.pid, signal.SIGCONT)
 
 
 def idle_percent(node: Broker) -> float:

@@ -7,6 +7,7 @@ before a query starts. Two last events in each topic, hours later, close all win
 import json
 import os
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -163,9 +164,9 @@ def run_flink(events: Events) -> dict[str, Cost]:
                 before = now.seconds
             else:
                 costs[Path(line["script"]).stem.removeprefix("flink-")] = Cost(now.seconds - before, now.megabytes)
-    for name, query in QUERIES.items():
+    for name, query in jobs.items():
         events.verify(f"flink-{name}", query)
-    return costs
+    return {name: costs[name] for name in QUERIES}
 
 
 def first_result(events: Events, select: str) -> float:
@@ -250,28 +251,36 @@ def generated(directory: Path, count: int) -> Iterator[Events]:
         events.node.kill()
 
 
-def measure(directory: Path, count: int) -> None:
+def median_cost(rounds: list[dict[str, Cost]], query: str) -> Cost:
+    costs = [it[query] for it in rounds]
+    return Cost(statistics.median(it.seconds for it in costs), statistics.median(it.megabytes for it in costs))
+
+
+def measure(directory: Path, rounds: int, count: int) -> None:
     if not PROGRAM.exists():
         sys.exit(f"{PROGRAM} is not built: run cargo build --release in sql/, then this again.")
     if not GENERATOR.exists():
         subprocess.run(["cargo", "install", "nexmark@0.2.0", "--features", "bin", "--root", GENERATOR], check=True)
-    with generated(directory / "small", count // 10) as events:
-        small = run_ottla(events, "q5", QUERIES["q5"])
+    ours, theirs = [], []
     with generated(directory / "full", count) as events:
         show("first ad-hoc result", [first_result(events, "SELECT * FROM bid LIMIT 1") for _ in range(9)], "ms", "<= 200")
-        ours = {name: run_ottla(events, name, query) for name, query in QUERIES.items()}
-        show("q5 memory with ten times the input", [ours["q5"].megabytes / small.megabytes], "times", "flat")
+        for number in range(rounds):
+            ours.append({name: run_ottla(events, f"{name}r{number}", query) for name, query in QUERIES.items()})
+            theirs.append(run_flink(events))
         measure_restoration(events)
-        measure_spilling(events)
-        theirs = run_flink(events)
+    with generated(directory / "small", count // 10) as events:
+        small = [run_ottla(events, f"q5r{number}", QUERIES["q5"]) for number in range(rounds)]
+    growth = [full["q5"].megabytes / tenth.megabytes for full, tenth in zip(ours, small, strict=True)]
+    show("q5 memory with ten times the input", growth, "times", "flat")
     print("\n| Query | Events per CPU-second | Flink | Ratio | Memory | Flink | Ratio |\n|---|---:|---:|---:|---:|---:|---:|")
-    for name, (seconds, megabytes) in ours.items():
-        rival = theirs[name]
+    for name in QUERIES:
+        seconds, megabytes = median_cost(ours, name)
+        rival = median_cost(theirs, name)
         print(f"| {name} | {round(count / seconds, -3):,.0f} | {round(count / rival.seconds, -3):,.0f} | {rival.seconds / seconds:.1f} "
               f"| {megabytes:.0f} MB | {rival.megabytes:,.0f} MB | {megabytes / rival.megabytes:.2f} |")
 
 
 if __name__ == "__main__":
-    # PYTHONPATH=tests/support python bench/figures_of_sql.py [KEYS] measures only the spilling.
+    # PYTHONPATH=tests/support python bench/figures_of_sql.py [KEYS] measures the spilling.
     with tempfile.TemporaryDirectory() as scratch, generated(Path(scratch) / "spilling", 0) as empty:
         measure_spilling(empty, *map(int, sys.argv[1:]))

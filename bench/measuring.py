@@ -6,6 +6,7 @@ In: the environment that `./test java` prepares. Out: lines on standard output.
 import contextlib
 import mmap
 import os
+import signal
 import statistics
 import struct
 import subprocess
@@ -23,6 +24,8 @@ RECORD = 1024
 PARTITIONS = 6
 # Kafka's promise (the page cache) on both sides: what is compared is the work, not the disk.
 PAGE_CACHE = {"log.flush.on.ack": "false"}
+# Otherwise a single node's controller would fence its own broker after `suspended`.
+STOPPABLE = {"broker.session.timeout.ms": "600000"}
 
 
 class Shipped(Apache):
@@ -50,6 +53,18 @@ def settled(node: Any, pause: float = 1, idle: float = 0.05) -> float:
         before = now
         time.sleep(pause)
     return now
+
+
+@contextlib.contextmanager
+def suspended(pids: Sequence[int]) -> Iterator[None]:
+    """Suspends the brokers that are not being measured, because even an idle one uses the cores and the disk."""
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
 
 
 @contextlib.contextmanager
