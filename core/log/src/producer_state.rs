@@ -308,10 +308,14 @@ impl Producers {
         }
     }
 
-    /// Whether a batch is valid because of its sequence number, and not for lack of state.
-    pub(crate) fn has_predecessor(&self, header: &Header, switch: Switch) -> bool {
+    /// Whether a batch has an old epoch, or is valid because of its sequence number and not for
+    /// lack of state.
+    pub(crate) fn is_next_or_fenced(&self, header: &Header, switch: Switch) -> bool {
         let known = self.by_id.get(&ProducerId(header.producer_id));
-        known.is_some_and(|it| it.epoch != -1) && self.validate(header, switch).is_ok()
+        let Some(known) = known.filter(|it| it.epoch != -1) else {
+            return false;
+        };
+        header.producer_epoch < known.epoch || self.validate(header, switch).is_ok()
     }
 
     /// Applies a data batch with assigned offsets. Returns the producer's previous state.

@@ -87,9 +87,9 @@ impl Log {
         })
     }
 
-    /// Whether the log certainly has the producer's batch before this one.
-    pub fn has_predecessor(&self, records: &[u8]) -> bool {
-        Header::parse(records).is_ok_and(|it| self.producers.has_predecessor(&it, self.switch))
+    /// Whether the log has the producer's batch before this one, or has fenced this one's epoch.
+    pub fn is_next_or_fenced(&self, records: &[u8]) -> bool {
+        Header::parse(records).is_ok_and(|it| self.producers.is_next_or_fenced(&it, self.switch))
     }
 
     /// Whether the producer has an open transaction in this partition.

@@ -127,7 +127,7 @@ impl Partition {
             return Ok(());
         }
         let error = rejected.error_for(&append.records, self.id, &self.topic);
-        let error = error.filter(|_| !replica.log().has_predecessor(&append.records));
+        let error = error.filter(|_| !replica.log().is_next_or_fenced(&append.records));
         error.map_or(Ok(()), Err)
     }
 }

@@ -7,9 +7,9 @@
 //! - OUT_OF_ORDER_SEQUENCE_NUMBER makes librdkafka send all unacknowledged batches again in a new
 //!   epoch, which can duplicate them in other partitions.
 //!
-//! The next batch therefore gets the same error as the previous one, unless the log has that one.
-//! Its response ends the entry. A producer that has seen an error retries in order, so an outdated
-//! entry costs at most one retry.
+//! The next batch therefore gets the same error as the previous one, unless the log has that one
+//! or has fenced the producer. Its response ends the entry. A producer that has seen an error
+//! retries in order, so an outdated entry costs at most one retry.
 
 use std::collections::BTreeMap;
 
