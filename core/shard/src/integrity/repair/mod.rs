@@ -319,6 +319,10 @@ impl Repairer<'_> {
             incident.failures = 0;
             self.review(running.id, fx);
         } else {
+            // While attempts fill some holes, an operator must not be told to give up the others.
+            if attempt.has_replaced_segment {
+                incident.failures = 0;
+            }
             let backoff_ms =
                 limits::REPAIR_BACKOFF_MS << incident.failures.min(limits::REPAIR_DOUBLINGS);
             incident.retry_at = now.mono.after_ms(backoff_ms);
