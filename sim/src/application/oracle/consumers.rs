@@ -85,6 +85,8 @@ struct Consumer {
     positions: BTreeMap<TopicPartition, Position>,
     /// The partitions that it still has, but is giving up.
     revoked: BTreeSet<TopicPartition>,
+    /// Those that it was giving up at its last warning. A commit lies between that and the release.
+    warned_of: BTreeSet<TopicPartition>,
     in_hand: Vec<Held>,
     joined: Option<Joined>,
     /// Its member id in a consumer group, and when it last asked to join.
@@ -125,7 +127,8 @@ impl Consumer {
         released.extend(self.revoked.extract_if(.., |id| owned.contains(id)));
         for id in released {
             let is_held = |it: &Held| it.partition == id && it.is_current;
-            if self.is_member && self.in_hand.iter().any(is_held) && !has_warned {
+            let was_announced = self.warned_of.remove(&id) || has_warned;
+            if self.is_member && self.in_hand.iter().any(is_held) && !was_announced {
                 let what = format!("{id} was released while the application held its records");
                 return fired(OWNERSHIP, what);
             }
@@ -313,6 +316,9 @@ impl Consumers {
             }
         }
         consumer.note_revoked(owned);
+        if has_warned {
+            consumer.warned_of = consumer.revoked.clone();
+        }
         self.check_ownership(client)?;
         self.check_unfenced(logs, client)
     }

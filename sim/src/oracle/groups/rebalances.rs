@@ -40,9 +40,10 @@ pub struct Rebalances {
     started: BTreeSet<Arc<str>>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Generation {
-    generation: i32,
+    /// Its number and leader. A new coordinator reuses a number that was not stored.
+    id: (i32, String),
     at: Nanos,
     before: Nanos,
 }
@@ -124,9 +125,10 @@ impl Rebalances {
         let (number, group, members) = (join.sent.number, &join.who.group, join.members);
         let most = excuses::setting(scene, "group.max.size", u64::MAX);
         let reported = self.reported.entry(Arc::clone(group)).or_default();
-        if reported.generation != join.generation {
+        let id = (join.generation, join.leader.to_string());
+        if reported.id != id {
             *reported = Generation {
-                generation: join.generation,
+                id,
                 at: scene.at,
                 before: reported.at,
             };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Partition, RecordId};
+use crate::history::Partition;
 use crate::oracle::excuses::setting;
 use crate::oracle::{Oracle, Rehearsal, Scene, Verdict, fired};
 use crate::readers::on_disk;
@@ -15,8 +15,13 @@ pub struct Compaction;
 const NAME: &str = "compaction";
 const DAY_MS: u64 = 86_400_000;
 
-/// The offset and id of each key's newest record.
-type Newest = BTreeMap<u64, (i64, Option<RecordId>)>;
+/// The offset of each key's newest record on a disk.
+#[derive(Default)]
+struct Newest {
+    plain: BTreeMap<u64, i64>,
+    /// Those of transactions, whose outcome the oracle `surviving-records` checks.
+    transactional: BTreeMap<u64, i64>,
+}
 
 impl Oracle for Compaction {
     fn rehearsed(&mut self, scene: &Scene<'_>, rehearsal: &Rehearsal<'_>) -> Verdict {
@@ -43,16 +48,20 @@ impl Oracle for Compaction {
 
 /// The newest record of every key on the disk.
 fn newest_on_disk(scene: &Scene<'_>, dir: &str) -> Newest {
-    let mut newest = Newest::new();
+    let mut newest = Newest::default();
     for name in on_disk::segments(scene.media, dir).values() {
         let bytes = on_disk::content(scene.media, dir, name);
         for batch in scene.ledger.record_ids.show(&bytes) {
             for (offset, _, record, _) in batch.records {
-                let record = record.filter(|record| !scene.ledger.is_void(*record));
-                let key = record.and_then(|record| scene.ledger.key_of(record));
-                if let Some(hash) = key.and_then(|(key, _)| key.hash) {
-                    newest.insert(hash, (offset, record));
-                }
+                let Some(record) = record else {
+                    continue;
+                };
+                let offsets = match scene.ledger.is_void(record) {
+                    true => &mut newest.transactional,
+                    false => &mut newest.plain,
+                };
+                let hash = scene.ledger.key_of(record).and_then(|(key, _)| key.hash);
+                offsets.extend(hash.map(|hash| (hash, offset)));
             }
         }
     }
@@ -78,8 +87,10 @@ fn check(scene: &Scene<'_>, partition: Partition, first: i64, stored: &Newest) -
                 continue;
             };
             let newest = scene.ledger.newest_of(&sent.topic, sent.index, hash);
-            let found = stored.get(&hash).map(|(at, _)| *at);
-            let what = match found {
+            // A replica that has copied a compacted log may not have applied that record itself yet.
+            let is_superseded = Some(&offset) < stored.transactional.get(&hash);
+            let what = match stored.plain.get(&hash).copied() {
+                Some(_) if is_superseded => continue,
                 Some(found) if found < offset && !scene.may_have_missed(partition, offset) => {
                     "an older record of its key remains"
                 }
@@ -133,7 +144,10 @@ mod tests {
         passes(rig.produce(&t, &keyed(&batch(2, 2), &keys), 2));
         passes(rig.produce(&t, &keyed(&batch(3, 1), &[None]), 4));
         rig.at += later;
-        let stored: Newest = stored.iter().map(|(key, at)| (*key, (*at, None))).collect();
+        let stored = Newest {
+            plain: stored.iter().copied().collect(),
+            ..Newest::default()
+        };
         let partition = rig::partition(&t);
         rig.check(None, |_, scene| super::check(scene, partition, 0, &stored))
     }
