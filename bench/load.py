@@ -191,6 +191,17 @@ def profiling(command: str, pids: Sequence[int]) -> Iterator[None]:
             profiler.send_signal(signal.SIGINT)
 
 
+def await_last_append(topic: Topic) -> None:
+    """A broker still appends the queued requests of an interrupted run, whose records the next run must not receive."""
+    def size() -> int:
+        return sum(it.stat().st_size for directory in topic.directories for it in directory.glob(f"{topic.topic}-*/*.log"))
+
+    before = -1
+    while (now := size()) != before:
+        before = now
+        time.sleep(0.5)
+
+
 class OttlaBench:
     """Runs `ottla bench` with eight producers."""
 
@@ -223,6 +234,7 @@ class OttlaBench:
             rest, errors = list(reports), process.stderr.read()
         if process.returncode:
             raise RuntimeError(f"ottla bench failed:\n{errors}")
+        await_last_append(topic)
         summary = rest[-1]
         measured = between(before, after, shape.rate, summary["limit"] == "generator") | {"records_per_batch": summary["records_per_batch"] or 0}
         for name, flow in (("ack", "produced"), ("end_to_end", "consumed")) if shape.rate else ():
