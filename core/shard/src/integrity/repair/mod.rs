@@ -323,9 +323,7 @@ impl Repairer<'_> {
             if attempt.has_replaced_segment {
                 incident.failures = 0;
             }
-            let backoff_ms =
-                limits::REPAIR_BACKOFF_MS << incident.failures.min(limits::REPAIR_DOUBLINGS);
-            incident.retry_at = now.mono.after_ms(backoff_ms);
+            incident.retry_at = now.mono.after_ms(backoff_ms(incident.failures));
             if attempt.is_auditing() {
                 let pause = now.mono.since(running.started) * limits::RETRY_PAUSE_FACTOR;
                 incident.retry_at = incident.retry_at.after(pause);
@@ -349,6 +347,11 @@ impl Repairer<'_> {
         self.state.incidents.publish(fx);
         Some(RepairAction::ResumeCoordinator(running.slot))
     }
+}
+
+/// The wait after an attempt that follows this many failed ones.
+fn backoff_ms(failures: u32) -> i64 {
+    limits::REPAIR_BACKOFF_MS << failures.min(limits::REPAIR_DOUBLINGS)
 }
 
 /// The other replicas that have all committed records.
