@@ -135,12 +135,27 @@ def failing_over(name: str, cluster: Cluster, directory: Path, kills: int) -> No
         show(f"{name}: of {len(recorder.history.writes):,} records in {kills} kills, {checker}", [len(found[checker])], "", "0")
 
 
+def brokers(beside_kafka: bool) -> dict[str, type[Broker]]:
+    return {"ottla": Ottla} | ({"Apache Kafka": Shipped} if beside_kafka else {})
+
+
+def measure_failover(directory: Path, kills: int, beside_kafka: bool) -> None:
+    """Each cluster runs alone, and syncs as it does by default."""
+    for name, kind in brokers(beside_kafka).items():
+        cluster = Cluster.static(directory / f"failover-{kind.__name__}", kind=kind, settings=SETTINGS)
+        try:
+            cluster.start()
+            failing_over(name, cluster, directory, kills if kind is Ottla else min(kills, KAFKAS_KILLS))
+        finally:
+            cluster.kill()
+
+
 def measure(directory: Path, tools: Tools, rounds: int, gigabytes: float, kills: int, beside_kafka: bool) -> None:
-    kinds: dict[str, type[Broker]] = {"ottla": Ottla} | ({"Apache Kafka": Shipped} if beside_kafka else {})
+    measure_failover(directory, kills, beside_kafka)
     numbers, records = itertools.count(), int(gigabytes * 1e9 / RECORD)
     with contextlib.ExitStack() as running:
         clusters = {}
-        for name, kind in kinds.items():
+        for name, kind in brokers(beside_kafka).items():
             clusters[name] = cluster = Cluster.static(directory / kind.__name__, kind=kind, settings=SETTINGS | (PAGE_CACHE if kind is Ottla else {}))
             running.callback(cluster.kill)
             cluster.start()
@@ -151,8 +166,6 @@ def measure(directory: Path, tools: Tools, rounds: int, gigabytes: float, kills:
         show("three servers that only write, hand on and answer", floor, "CPU-s/GB")
         for name, cluster in clusters.items():
             show(f"{name}: memory of three nodes then", [cluster.resident() / 1e6], "MB")
-        for name, cluster in clusters.items():
-            failing_over(name, cluster, directory, kills if name == "ottla" else min(kills, KAFKAS_KILLS))
         for partitions in (1, WIDE):
             topic = f"wide-{partitions}"
             for cluster in clusters.values():
