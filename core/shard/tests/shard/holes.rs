@@ -402,6 +402,23 @@ fn accepted_loss_gives_up_only_the_records_that_no_replica_has() {
 }
 
 #[test]
+fn loss_that_is_accepted_during_an_attempt_does_not_wait_for_the_backoff() {
+    let (mut disk, cluster) = elected(false);
+    flip(&mut disk, 7);
+    let mut world = start(disk, cluster, false);
+    let other = without(&[7]);
+    world.serve(20, &[(2, &other), (3, &other)]);
+    while world.repair_fetches.is_empty() {
+        world.now = crate::world::at(world.now.wall.0 + 100);
+        world.settle();
+        while world.happen() {}
+    }
+    world.query(1, 0, Query::AcceptLoss);
+    world.serve(1, &[(2, &other), (3, &other)]);
+    assert_eq!(world.holes(), []);
+}
+
+#[test]
 fn follower_with_a_hole_does_not_qualify_for_the_isr_until_it_is_filled() {
     let (mut disk, mut cluster) = stopped(false);
     flip(&mut disk, 4);

@@ -50,7 +50,24 @@ struct Running {
     started: Time,
     /// The incident's number of findings at that time.
     findings: u64,
+    /// Whether the next attempt has been requested since, so that it must not back off.
+    is_hurried: bool,
     attempt: Attempt,
+}
+
+impl Running {
+    /// The time of the next attempt, if this one fails after that many others.
+    fn retry_at(&self, now: Now, failures: u32) -> Time {
+        let backoff_ms = match self.is_hurried {
+            true => limits::REPLICATION_BACKOFF_MS,
+            false => limits::REPAIR_BACKOFF_MS << failures.min(limits::REPAIR_DOUBLINGS),
+        };
+        let at = now.mono.after_ms(backoff_ms);
+        match self.attempt.is_auditing() {
+            true => at.after(now.mono.since(self.started) * limits::RETRY_PAUSE_FACTOR),
+            false => at,
+        }
+    }
 }
 
 /// The incidents, and the attempt in progress.
@@ -75,6 +92,9 @@ impl Repairs {
 
     /// Brings a replica's next attempt forward, because a candidate or an operator waits for it.
     pub fn hurry(&mut self, now: Now, id: PartitionId, timers: &mut ShardTimers) {
+        if let Some(running) = self.running.as_mut().filter(|it| it.id == id) {
+            running.is_hurried = true;
+        }
         let soon = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
         if let Some(incident) = self.incidents.open.get_mut(&id)
             && soon < incident.retry_at
@@ -208,6 +228,7 @@ impl Repairer<'_> {
             dir: partition.dir,
             started: now.mono,
             findings: self.state.incidents.open[&partition.id].findings,
+            is_hurried: false,
             attempt,
         });
         // Only a durable segment is replaced.
@@ -323,11 +344,7 @@ impl Repairer<'_> {
             if attempt.has_replaced_segment {
                 incident.failures = 0;
             }
-            incident.retry_at = now.mono.after_ms(backoff_ms(incident.failures));
-            if attempt.is_auditing() {
-                let pause = now.mono.since(running.started) * limits::RETRY_PAUSE_FACTOR;
-                incident.retry_at = incident.retry_at.after(pause);
-            }
+            incident.retry_at = running.retry_at(now, incident.failures);
             incident.failures += 1;
             let is_final = !partition.is_replicated() && partition.searched.is_some();
             if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
@@ -347,11 +364,6 @@ impl Repairer<'_> {
         self.state.incidents.publish(fx);
         Some(RepairAction::ResumeCoordinator(running.slot))
     }
-}
-
-/// The wait after an attempt that follows this many failed ones.
-fn backoff_ms(failures: u32) -> i64 {
-    limits::REPAIR_BACKOFF_MS << failures.min(limits::REPAIR_DOUBLINGS)
 }
 
 /// The other replicas that have all committed records.
