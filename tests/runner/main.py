@@ -21,7 +21,7 @@ COMMANDS = {
     "changed": "all stages that your changes since origin/main can affect, or without that, since .ci/base",
     "all": "the static and default stages; this is the default",
     "ci": f"the stages that test the changes since .ci/base; then others in turn, until {BUDGET_MINUTES} minutes have passed",
-    "release": "also the long stages; skips the default and long ones that have passed with the same inputs",
+    "release": "also the long stages; skips the default and long ones that have passed with the same inputs; may be followed by stages",
     "nightly": "the same as `release`",
     "search": f"new seeds, fault plans and fuzzing for --minutes; may be followed by {', '.join(SEARCHES)}",
 }
@@ -76,9 +76,11 @@ def find_mistake(arguments: argparse.Namespace) -> str | None:
     for name in arguments.stages:
         if name not in (*STAGES, *COMMANDS):
             return f"unknown stage {name}; choose from {', '.join([*COMMANDS, *STAGES])}"
-        if name in ("ci", "release", "search") and others:
+        if name in ("ci", "search") and others:
             return f"{name} cannot be combined with other stages"
-    if first in ("ci", "release") and options.pytest_arguments:
+    if "release" in arguments.stages and not all(name in STAGES for name in others):
+        return "release must come first, and only stages can follow it"
+    if first in ("ci", "release") and not others and options.pytest_arguments:
         return f"{first} runs complete stages; name a stage to pass arguments to pytest"
     if first == "release" and (arguments.debug or arguments.one_build):
         return "release chooses its own builds; omit --debug and --one-build"
@@ -129,13 +131,16 @@ def run_ci(arguments: argparse.Namespace) -> bool:
 
 def run_stages(arguments: argparse.Namespace) -> bool:
     start = time.monotonic()
-    selected = list(dict.fromkeys(name for word in arguments.stages for name in expand(word)))
+    first, *others = arguments.stages
+    is_release = first == "release"
+    words = others if is_release and others else arguments.stages
+    selected = list(dict.fromkeys(name for word in words for name in expand(word)))
     if arguments.list:
         print(json.dumps(selected))
         return True
     hashes = passes.hashes(selected)
-    resumable = names("default", "long") if arguments.stages == ["release"] else []
-    remembered = [name for name in resumable if passes.read(name).inputs == hashes[name]]
+    resumable = names("default", "long") if is_release and not options.pytest_arguments else []
+    remembered = [name for name in selected if name in resumable and passes.read(name).inputs == hashes[name]]
     results = execute_all([name for name in selected if name not in remembered], hashes, arguments.stop)
     done = {*remembered, *(it.name for it in results)}
     report(results, remembered, [name for name in selected if name not in done], (time.monotonic() - start) / 60)

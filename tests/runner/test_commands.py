@@ -149,6 +149,13 @@ def test_release_continues_where_it_stopped(project):
     assert project.run("./test", "release") == {"style"}
 
 
+def test_release_counts_the_passes_of_its_parts(project):
+    assert project.run("./test", "release", "first", "slow") == {"first", "slow"}
+    assert project.run("./test", "release", "first", "rust") == {"rust"}
+    assert project.run("./test", "release", "slow", "--", "-k", "one") == {"slow"}
+    assert project.run("./test", "release") == {"style", "sim", "second"}
+
+
 def test_pass_counts_only_after_those_of_the_stages_that_it_needs(project):
     project.run("./test", "--debug", "second", "first")
     assert project.run("./test", "release") == {"style", "rust", "sim", "second", "slow"}
