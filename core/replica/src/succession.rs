@@ -3,12 +3,15 @@
 //! truncate their copies. The shard and the exhaustive model (`tests/repair-model`) both call
 //! [`Candidate::next_step`].
 //!
-//! A *witness* is a replica in the ISR or ELR whose own end is not in doubt. It has every committed
-//! record, intact or in a hole.
+//! A *witness* is a replica in the ISR or ELR whose own end is not in doubt, and reaches every known
+//! high watermark. It has every committed record, intact or in a hole, unless its disk was rolled
+//! back without a trace.
 //!
 //! Invariants
 //! - A replica whose end is in doubt leads only after a witness, or every replica, has responded.
 //!   Only a [`Waiver`] ends that wait.
+//! - It also waits for every replica before it gives up an offset that one of them had durably,
+//!   and has lost. Such a disk is faulty, and that of a witness may be too.
 //! - It first appends the records with which other logs continue its own. That is safe even if
 //!   they were never committed.
 //! - It truncates only at a hole, and only if no record after the hole is known to be committed.
@@ -147,11 +150,26 @@ impl Candidate<'_> {
             return Step::Wait;
         }
         let lacks_evidence = self.unconfirmed_end.is_some() && self.witness_end().is_none();
-        if lacks_evidence && self.has_peer(PeerState::Silent) && self.waiver == Waiver::None {
+        if lacks_evidence && self.can_wait() {
             return Step::WaitForSilent;
         }
         let step = self.resolve_holes().or_else(|| self.complete());
-        step.unwrap_or_else(|| self.conclude())
+        let step = step.unwrap_or_else(|| self.conclude());
+        let first_given_up = match step {
+            // A witness supplies its own records again.
+            Step::Truncate(end) => self.witness_end().map_or(end, |it| it.max(end)),
+            Step::Extend | Step::Lead => self.end,
+            _ => return step,
+        };
+        match self.is_lost(first_given_up) && self.can_wait() {
+            true => Step::WaitForSilent,
+            false => step,
+        }
+    }
+
+    /// Whether a replica may still respond, and nobody has chosen to do without it.
+    fn can_wait(&self) -> bool {
+        self.has_peer(PeerState::Silent) && self.waiver == Waiver::None
     }
 
     fn has_peer(&self, state: PeerState) -> bool {
@@ -165,11 +183,14 @@ impl Candidate<'_> {
         })
     }
 
+    fn witnesses(&self) -> impl Iterator<Item = (&Peer, &PeerLog)> {
+        let eligible = self.logs().filter(|(peer, _)| peer.is_eligible);
+        eligible.filter(|(_, log)| is_complete(log) && self.committed <= log.end)
+    }
+
     /// An offset that no committed record reaches, if a witness has responded.
     fn witness_end(&self) -> Option<Offset> {
-        let witnesses = self.logs().filter(|it| is_witness(it.0, it.1));
-        let end = witnesses.map(|(_, log)| log.end).min();
-        end.map(|it| it.max(self.committed))
+        self.witnesses().map(|(_, log)| log.end).min()
     }
 
     /// No follower can pass a hole, so the log ends before one that is not committed.
@@ -200,12 +221,23 @@ impl Candidate<'_> {
             offset == self.end && offset < log.end && is_readable
         };
         let logs = self.logs().filter(|(_, log)| !is_unaffected(log));
-        let durable_ends = logs.map(|(_, log)| {
-            let end = log.unconfirmed_end.unwrap_or(log.end);
-            log.diverges_at.map_or(end, |it| it.min(end))
-        });
-        let own = self.unconfirmed_end.unwrap_or(self.end);
-        durable_ends.fold(own.max(self.committed), Offset::max) <= offset
+        let durable_ends = logs.map(|(_, log)| durable_end(log));
+        durable_ends.fold(self.durable_end(), Offset::max) <= offset
+    }
+
+    /// Whether an offset that this log is about to lack was durable here, or on a replica that
+    /// has lost it. A power loss cannot cause that.
+    fn is_lost(&self, offset: Offset) -> bool {
+        let has_lost = |log: &PeerLog| {
+            let lacks_it = log.end <= offset || log.supply == Supply::Hole;
+            lacks_it && offset < durable_end(log)
+        };
+        offset < self.durable_end() || self.logs().any(|(_, log)| has_lost(log))
+    }
+
+    /// The offset up to which this log, or a committed one, is known to have been durable.
+    fn durable_end(&self) -> Offset {
+        self.unconfirmed_end.unwrap_or(self.end).max(self.committed)
     }
 
     /// Fetches from the most trustworthy longer log. An outdated replica could otherwise continue a
@@ -224,13 +256,11 @@ impl Candidate<'_> {
             (trust, is_possible, log.end)
         })?;
         // A witness has the records of a blocked replica too, even if its high watermark lags.
-        let can_supply = |(peer, log): &(&Peer, &PeerLog)| {
-            let is_longer = self.end < log.end && self.committed <= log.end;
-            is_witness(peer, log) && log.supply == Supply::Possible && is_longer
-        };
+        let can_supply =
+            |(_, log): &(&Peer, &PeerLog)| log.supply == Supply::Possible && self.end < log.end;
         let (peer, log) = match log.supply {
             Supply::Possible => (peer, log),
-            _ => self.logs().find(can_supply).unwrap_or((peer, log)),
+            _ => self.witnesses().find(can_supply).unwrap_or((peer, log)),
         };
         Some(match log.supply {
             Supply::Possible if self.end < log.start => Step::Restart(log.start),
@@ -256,10 +286,6 @@ impl Candidate<'_> {
         if let Some((peer, _)) = self.logs().find(|(_, log)| has_more(log)) {
             return Step::GiveUp(peer.node);
         }
-        let is_short = self.end < self.committed;
-        if is_short && self.has_peer(PeerState::Silent) && self.waiver == Waiver::None {
-            return Step::WaitForSilent;
-        }
         let has_lost_end = self.unconfirmed_end.is_some_and(|it| self.end < it);
         match has_lost_end && !self.has_all_commits() && self.waiver != Waiver::All {
             true => Step::Extend,
@@ -276,8 +302,10 @@ impl Candidate<'_> {
     }
 }
 
-fn is_witness(peer: &Peer, log: &PeerLog) -> bool {
-    peer.is_eligible && is_complete(log)
+/// The offset up to which the log is known to have had the candidate's records durably.
+fn durable_end(log: &PeerLog) -> Offset {
+    let end = log.unconfirmed_end.unwrap_or(log.end);
+    log.diverges_at.map_or(end, |it| it.min(end))
 }
 
 /// Whether nothing suggests that the log has lost its end.
@@ -338,15 +366,56 @@ mod tests {
     }
 
     #[test]
-    fn replica_that_ends_before_its_high_watermark_is_no_witness() {
+    fn replica_that_ends_before_a_high_watermark_is_no_witness() {
         let mut peers = outdated(log(3), log(0));
         peers[0].is_eligible = true;
         peers[1].state = PeerState::Silent;
         assert_eq!(in_doubt(&peers).next_step(), Step::Lead);
+        let mut candidate = in_doubt(&peers);
+        candidate.committed = Offset(4);
+        assert_eq!(candidate.next_step(), Step::WaitForSilent);
         let mut short = log(3);
         short.high_watermark = Offset(4);
         peers[0].state = PeerState::Log(short);
         assert_eq!(in_doubt(&peers).next_step(), Step::WaitForSilent);
+    }
+
+    #[test]
+    fn witness_does_not_end_the_wait_for_a_lost_durable_record() {
+        let step = |witness_end, durable_end, holes: &[Range<Offset>]| {
+            let mut peers = outdated(log(witness_end), log(0));
+            peers[0].is_eligible = true;
+            peers[1].state = PeerState::Silent;
+            let mut candidate = in_doubt(&peers);
+            candidate.unconfirmed_end = Some(Offset(durable_end));
+            candidate.holes = holes;
+            candidate.next_step()
+        };
+        assert_eq!(step(3, 5, &[]), Step::Lead);
+        assert_eq!(step(3, 6, &[]), Step::WaitForSilent);
+        assert_eq!(step(6, 6, &[]), Step::Fetch(A));
+        let holes = [Offset(3)..Offset(4)];
+        assert_eq!(step(3, 3, &holes), Step::Truncate(Offset(3)));
+        assert_eq!(step(3, 4, &holes), Step::WaitForSilent);
+        assert_eq!(step(4, 4, &holes), Step::Truncate(Offset(3)));
+    }
+
+    #[test]
+    fn candidate_without_a_doubt_waits_for_a_record_that_another_replica_has_lost() {
+        let step = |end, durable_end, supply| {
+            let mut other = log(end);
+            (other.unconfirmed_end, other.supply) = (Some(Offset(durable_end)), supply);
+            let mut peers = outdated(other, log(0));
+            peers[1].state = PeerState::Silent;
+            let mut candidate = in_doubt(&peers);
+            candidate.unconfirmed_end = None;
+            candidate.next_step()
+        };
+        assert_eq!(step(2, 5, Supply::Possible), Step::Lead);
+        assert_eq!(step(2, 6, Supply::Possible), Step::WaitForSilent);
+        assert_eq!(step(9, 5, Supply::Hole), Step::Lead);
+        assert_eq!(step(9, 6, Supply::Hole), Step::WaitForSilent);
+        assert_eq!(step(9, 6, Supply::Diverged), Step::Lead);
     }
 
     #[test]

@@ -299,11 +299,33 @@ impl World {
         }
     }
 
-    /// Stops checking committed data if a new leader could not know that it lacks some.
-    pub(super) fn check_silent_leader(&mut self, id: NodeId, partition: Partition) {
+    /// Whether a replica may lack records although nothing on its disk shows that.
+    fn has_hidden_loss(&self, id: NodeId, partition: Partition) -> bool {
         let is_hidden =
             |it: Loss| it.is_silent || it.is_traceless && it.of_replica == Some(partition);
-        if self.observer.losses[index(id)].is_some_and(is_hidden)
+        self.observer.losses[index(id)].is_some_and(is_hidden)
+    }
+
+    /// Whether this replica's loss looks like a torn write, and such a replica vouches for its end.
+    fn has_false_witness(&self, id: NodeId, partition: Partition) -> bool {
+        let looks_torn = |it: Loss| it.is_unlisted && it.of_replica == Some(partition);
+        let end = self.log_of(id, partition).map(|it| it.assigned());
+        let is_false_witness = |peer: &NodeId| {
+            let vouches = self.log_of(*peer, partition).is_some_and(|log| {
+                let is_certain = log.unconfirmed_end().is_none();
+                is_certain && Some(log.assigned().max(log.high_watermark())) <= end
+            });
+            *peer != id && vouches && self.has_hidden_loss(*peer, partition)
+        };
+        let assignment = self.observer.assignment(partition);
+        self.observer.losses[index(id)].is_some_and(looks_torn)
+            && assignment.is_some_and(|it| it.isr.iter().chain(&it.elr).any(is_false_witness))
+    }
+
+    /// Stops checking committed data if a new leader could not know that it lacks some. This is
+    /// `Loss::Undetectable` of `tests/repair-model`.
+    pub(super) fn check_silent_leader(&mut self, id: NodeId, partition: Partition) {
+        if (self.has_hidden_loss(id, partition) || self.has_false_witness(id, partition))
             && self.lacks_committed(id, partition)
             && self.may_miss_peers(id, partition)
         {

@@ -231,7 +231,7 @@ impl World {
         replica.is_some_and(|it| it.has_failed_repair)
     }
 
-    fn log_of(&self, id: NodeId, partition: Partition) -> Option<&Log> {
+    pub(super) fn log_of(&self, id: NodeId, partition: Partition) -> Option<&Log> {
         let replica = self.view(id).broker?.replica(partition.id())?;
         Some(replica.replica()?.log())
     }

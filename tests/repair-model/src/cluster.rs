@@ -20,7 +20,8 @@ pub enum Loss {
     Overlooked,
     /// A replica leads without it, and only replicas that count as lost have it.
     Condemned,
-    /// Unavoidable: the candidate or a witness was rolled back, and no response shows that.
+    /// Unavoidable: the candidate or a witness was rolled back, and no response shows that a
+    /// silent replica may have more.
     Undetectable,
     /// Unavoidable: the record follows one that has no copy left and looks like a torn write.
     LooksTorn,
@@ -214,11 +215,15 @@ impl Cluster {
         waits.then_some(elected)
     }
 
-    /// Whether the replica should have every committed record, intact or in a hole.
-    pub fn is_witness(&self, node: Node) -> bool {
-        let replica = &self.replicas[node];
-        let is_short = replica.log.end() < replica.high_watermark;
-        self.metadata.is_eligible(node) && replica.unconfirmed_end.is_none() && !is_short
+    /// Those of these replicas that should have every committed record, as far as they can tell.
+    pub fn witnesses(&self, nodes: Nodes) -> Nodes {
+        let seen = nodes.iter().map(|it| self.replicas[it].high_watermark);
+        let committed = seen.fold(self.term.committed, u8::max);
+        nodes.filter(|node| {
+            let replica = &self.replicas[node];
+            let is_certain = replica.unconfirmed_end.is_none() && committed <= replica.log.end();
+            self.metadata.is_eligible(node) && is_certain
+        })
     }
 
     /// The replicas with an intact copy of the committed record at `offset`.

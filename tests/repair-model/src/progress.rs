@@ -44,7 +44,7 @@ pub fn check(cluster: &Cluster, is_cycle: bool, has_guesses: bool) -> Option<Sta
 }
 
 fn is_unprovable(cluster: &Cluster) -> bool {
-    let witnesses = Nodes::ALL.filter(|it| cluster.is_witness(it));
+    let witnesses = cluster.witnesses(Nodes::ALL);
     let may_be_committed = |offset| witnesses.iter().all(|it| offset < cluster.log(it).end());
     let is_destroyed = |node, offset| {
         let log = cluster.log(node);

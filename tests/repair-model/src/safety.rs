@@ -63,12 +63,15 @@ fn unavoidable(cluster: &Cluster, step: Step, peers: Nodes, offset: u8) -> Optio
     };
     let is_shown = offset < candidate::committed(cluster, node, peers)
         || cluster.holders(first).overlaps(peers);
-    if is_deceived(cluster, visible) && !is_shown {
-        // The twin has no rollback, and has committed nothing from `first` on.
+    let may_wait =
+        visible != Nodes::ALL && visible.iter().any(|it| was_durable(cluster, it, first));
+    if is_deceived(cluster, visible) && !is_shown && !may_wait {
+        // The twin has no rollback, and has committed nothing from `first` on. It must not wait,
+        // because all replicas have responded, or because it has had only power losses.
         return Some(Loss::Undetectable);
     }
-    let is_complete = |it| cluster.is_witness(it) && !cluster.rolled_back.contains(it);
-    if visible != Nodes::ALL || visible.iter().any(is_complete) {
+    let is_complete = |it| !cluster.rolled_back.contains(it);
+    if visible != Nodes::ALL || cluster.witnesses(visible).iter().any(is_complete) {
         return None;
     }
     match step {
@@ -83,14 +86,17 @@ fn unavoidable(cluster: &Cluster, step: Step, peers: Nodes, offset: u8) -> Optio
 /// Whether nothing shows that the record at `offset` was ever durable. In the twin, a power loss
 /// has torn it, and nothing after it is committed.
 fn looks_torn(cluster: &Cluster, offset: u8) -> bool {
-    let shows_it = |node: Node| {
-        let replica = &cluster.replicas[node];
-        let end = replica.log.end();
-        let has_diverged = cluster.committed_end(node) < end.min(offset + 1);
-        let durable_end = replica.unconfirmed_end.unwrap_or(end);
-        offset < replica.high_watermark || offset < durable_end && !has_diverged
-    };
+    let shows_it = |node| was_durable(cluster, node, offset);
     cluster.holders(offset).is_empty() && !Nodes::ALL.iter().any(shows_it)
+}
+
+/// Whether the replica knows that it had the committed record at `offset` durably.
+fn was_durable(cluster: &Cluster, node: Node, offset: u8) -> bool {
+    let replica = &cluster.replicas[node];
+    let end = replica.log.end();
+    let has_diverged = cluster.committed_end(node) < end.min(offset + 1);
+    let durable_end = replica.unconfirmed_end.unwrap_or(end);
+    offset < replica.high_watermark || offset < durable_end && !has_diverged
 }
 
 /// Whether nothing favors the committed record over that of `source`, whose epoch is later. The
@@ -106,6 +112,5 @@ fn is_ambiguous(cluster: &Cluster, peers: Nodes, source: Node, offset: u8) -> bo
 
 /// Whether one of these replicas should have every committed record, and was rolled back.
 fn is_deceived(cluster: &Cluster, nodes: Nodes) -> bool {
-    let mut nodes = nodes.iter();
-    nodes.any(|it| cluster.rolled_back.contains(it) && cluster.is_witness(it))
+    cluster.witnesses(nodes).overlaps(cluster.rolled_back)
 }

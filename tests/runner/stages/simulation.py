@@ -83,6 +83,13 @@ def repair_model() -> None:
     run("cargo", "test", "--locked", "--quiet", "--lib", "--", "--nocapture", cwd=folder, **builds.LINTING)
 
 
+@stage(uses=("ottla-repair-model", "tests/repair-model/*"), kind="long")
+def repair_bounds() -> None:
+    """`repair-model`, also with the bounds that have millions of states"""
+    run("cargo", "test", "--locked", "--quiet", "--lib", "--", "--nocapture",
+        cwd=TESTS / "repair-model", OTTLA_TEST_ALL="1", **builds.LINTING)
+
+
 @stage("crates/io/src/*", "core/driver/src/*", "tests/conformance/*", "tests/network/*", uses=("ottla-io", "ottla-conformance"))
 def network() -> None:
     """the socket driver on turmoil and madsim: resets, half-open connections, unreachable hosts and any task order"""

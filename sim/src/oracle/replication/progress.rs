@@ -9,7 +9,8 @@
 //!
 //! - a voter that is not away is the active controller, and every healthy broker is ready and unfenced;
 //! - a partition with a healthy member of its ISR or ELR has a healthy leader, unless the elected
-//!   replica's end is in doubt, and only an unhealthy replica can resolve that;
+//!   replica's end is in doubt, or a durable record is lost, and only an unhealthy replica can
+//!   resolve that;
 //! - if its ISR has enough healthy members, what that leader appends is committed, and its coordinator loads;
 //! - a healthy replica outside the ISR catches up;
 //! - a leader whose additional log directory is stalled hands over a partition with waiting
@@ -28,6 +29,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_broker::Broker;
+use ottla_log::Log;
 use ottla_machine::NodeId;
 
 use crate::environment::node_config;
@@ -306,10 +308,47 @@ fn lacks_evidence(
         replica.is_some_and(|it| it.log().holes().any(|hole| committed < hole.end.0))
     };
     let is_blocked = |id: &NodeId| !healthy.contains(id) || has_open_hole(id);
+    // A replica that was rolled back without a trace may end before a known high watermark.
+    let is_witness = |id: &NodeId| {
+        let end = scene.replica(*id, partition).map(|it| it.assigned.0);
+        is_in_doubt(id) == Some(false) && Some(committed) <= end
+    };
     let mut eligible = assignment.isr.iter().chain(&assignment.elr);
     is_in_doubt(&assignment.leader) == Some(true)
         && assignment.replicas.iter().any(is_blocked)
-        && !eligible.any(|id| is_in_doubt(id) == Some(false))
+        && !eligible.any(is_witness)
+}
+
+/// Whether corruption has taken a durable record that some eligible replica lacks, and an
+/// unhealthy replica may have it.
+fn awaits_lost_record(
+    scene: &Scene<'_>,
+    healthy: &[NodeId],
+    partition: Partition,
+    assignment: &Assignment,
+) -> bool {
+    let log_of = |id: &NodeId| {
+        let view = scene
+            .replica(*id, partition)
+            .filter(|_| healthy.contains(id));
+        Some(view?.replica()?.log())
+    };
+    let eligible = assignment.isr.iter().chain(&assignment.elr);
+    let certain = eligible
+        .filter_map(log_of)
+        .filter(|it| it.unconfirmed_end().is_none());
+    let Some(end) = certain.map(|it| it.assigned()).min() else {
+        return false;
+    };
+    let has_lost = |log: &Log| {
+        let durable_end = log.unconfirmed_end().unwrap_or(log.assigned());
+        let has_hole = log
+            .holes()
+            .any(|it| it.start < durable_end && end <= it.end);
+        end < durable_end && (log.assigned() < durable_end || has_hole)
+    };
+    assignment.replicas.iter().any(|id| !healthy.contains(id))
+        && assignment.replicas.iter().filter_map(log_of).any(has_lost)
 }
 
 fn find_stalled_replicas(
@@ -330,6 +369,7 @@ fn find_stalled_replicas(
         let mut candidates = assignment.isr.iter().chain(&assignment.elr);
         if let Some(candidate) = candidates.find(|id| healthy.contains(id))
             && !lacks_evidence(scene, healthy, partition, assignment)
+            && !awaits_lost_record(scene, healthy, partition, assignment)
         {
             stall(*candidate, "could lead, and there is no healthy leader", 0);
         }
