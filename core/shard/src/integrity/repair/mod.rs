@@ -50,15 +50,14 @@ struct Running {
     started: Time,
     /// The incident's number of findings at that time.
     findings: u64,
-    /// Whether the next attempt has been requested since, so that it must not back off.
-    is_hurried: bool,
     attempt: Attempt,
 }
 
 impl Running {
     /// The time of the next attempt, if this one fails after that many others.
-    fn retry_at(&self, now: Now, failures: u32) -> Time {
-        let backoff_ms = match self.is_hurried {
+    fn retry_at(&self, now: Now, partition: &Partition, failures: u32) -> Time {
+        // An operator has accepted a loss that this attempt could not give up yet.
+        let backoff_ms = match partition.accepts_loss && !self.attempt.accepts_loss {
             true => limits::REPLICATION_BACKOFF_MS,
             false => limits::REPAIR_BACKOFF_MS << failures.min(limits::REPAIR_DOUBLINGS),
         };
@@ -92,9 +91,6 @@ impl Repairs {
 
     /// Brings a replica's next attempt forward, because a candidate or an operator waits for it.
     pub fn hurry(&mut self, now: Now, id: PartitionId, timers: &mut ShardTimers) {
-        if let Some(running) = self.running.as_mut().filter(|it| it.id == id) {
-            running.is_hurried = true;
-        }
         let soon = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
         if let Some(incident) = self.incidents.open.get_mut(&id)
             && soon < incident.retry_at
@@ -228,7 +224,6 @@ impl Repairer<'_> {
             dir: partition.dir,
             started: now.mono,
             findings: self.state.incidents.open[&partition.id].findings,
-            is_hurried: false,
             attempt,
         });
         // Only a durable segment is replaced.
@@ -344,7 +339,7 @@ impl Repairer<'_> {
             if attempt.has_replaced_segment {
                 incident.failures = 0;
             }
-            incident.retry_at = running.retry_at(now, incident.failures);
+            incident.retry_at = running.retry_at(now, partition, incident.failures);
             incident.failures += 1;
             let is_final = !partition.is_replicated() && partition.searched.is_some();
             if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
