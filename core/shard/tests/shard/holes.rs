@@ -98,7 +98,7 @@ const LOSSES: [Loss; 7] = [
 ];
 
 /// The response of another replica to a comparison.
-fn compare(replica: &Replica, wanted: &FetchPosition) -> Fetched {
+pub fn compare(replica: &Replica, wanted: &FetchPosition) -> Fetched {
     let end = Offset(replica.keys().last().map_or(0, |it| it + 1));
     let is_probe = wanted.last_epoch == LOG_END_PROBE;
     let batch = replica.get(&wanted.from.0).filter(|_| !is_probe);

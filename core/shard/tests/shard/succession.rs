@@ -2,10 +2,11 @@
 
 use ottla_machine::Offset;
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Query, Read, Source};
+use ottla_shard::{Query, Read, ShardCommand, Source};
 
-use crate::holes::{END, flip, intact, stopped, without};
+use crate::holes::{END, compare, elected, flip, intact, stopped, without};
 use crate::inventory::{end, start};
+use crate::replication::led;
 use crate::world::{World, read_at};
 
 /// A replica that has lost its last committed record, and is elected with these eligible replicas.
@@ -45,6 +46,35 @@ fn replica_in_doubt_without_a_witness_waits_for_all_replicas() {
     assert!(!world.leads());
     world.serve(2, &[(2, &intact()), (3, &without(&[END - 1]))]);
     world.assert_repaired();
+}
+
+/// Node 2 has a durable hole at this log's end, beyond the high watermark. Node 3 is unreachable.
+fn respond_with_a_hole(world: &mut World) {
+    let mut longer = intact();
+    longer.insert(END + 1, led(END + 1, 1, &["ok"]));
+    world.pass(100);
+    for round in std::mem::take(&mut world.rounds) {
+        let mut part = compare(&longer, &round.wanted[0]);
+        part.high_watermark = Offset(END);
+        let fetched = (round.leader.0 == 2).then(|| vec![part]);
+        world.ask(ShardCommand::Fetched(round.leader, round.number, fetched));
+    }
+    world.run();
+}
+
+#[test]
+fn intact_replica_waits_steadily_for_a_record_that_another_one_has_lost() {
+    let (disk, cluster) = elected(false);
+    let mut world = start(disk, cluster, false);
+    (0..300).for_each(|_| respond_with_a_hole(&mut world));
+    for _ in 0..20 {
+        respond_with_a_hole(&mut world);
+        assert!(!world.leads() && world.repair_status().awaits_replicas);
+    }
+    world.query(1, 0, Query::AcceptLoss);
+    (0..5).for_each(|_| respond_with_a_hole(&mut world));
+    assert!(world.leads());
+    assert_eq!(world.replica().assigned, Offset(END));
 }
 
 #[test]

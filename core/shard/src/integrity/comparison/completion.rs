@@ -82,7 +82,10 @@ impl Comparison {
             requests.push((node, self.position(view.partition, log)));
         }
         self.is_stuck = matches!(step, Step::WaitForSilent | Step::WaitForBlocked(_));
-        view.partition.awaits_replicas = step == Step::WaitForSilent;
+        // A waiting replica keeps trying the others. Only a fetch that succeeds ends its wait.
+        if !matches!(step, Step::Fetch(_)) {
+            view.partition.awaits_replicas = step == Step::WaitForSilent;
+        }
         self.perform(step, view.partition, end, fx)
     }
 
@@ -244,6 +247,7 @@ impl Comparison {
         let end = replica.log().assigned();
         self.progress.appended = end;
         self.progress.has_fetched |= from < end;
+        partition.awaits_replicas &= from == end;
         partition.request_promise(end);
         // The response may have had no space left for this partition.
         let is_empty = fetched
