@@ -25,7 +25,7 @@ pub enum Start {
     /// The directory does not exist and is created at the first append.
     Absent,
     /// The last shutdown was clean. Files are trusted as long as they are consistent with each
-    /// other.
+    /// other, and show that this log was closed.
     Clean {
         /// The checkpointed log start offset, or 0 if there is none.
         log_start: Offset,

@@ -1,8 +1,8 @@
 //! Stops a log, leaving its files as a clean Kafka shutdown would, or removes it.
 //!
 //! ```text
-//! stop:   Draining (writes, rewrites) -> Sealing (indexes, snapshot, epochs)
-//!           -> Syncing (trim, sync) -> (Closed)
+//! stop:   Draining (writes, rewrites) -> Flushing (segments)
+//!           -> Sealing (indexes, snapshot, epochs) -> Syncing (trim, directory) -> (Closed)
 //! remove: Renaming -> Naming -> Removing -> (Closed)
 //! ```
 //!
@@ -12,6 +12,7 @@
 //! - Clean close: `Closed` after a stop means that every appended batch is durable and that all
 //!   other files are consistent with the segments. If that cannot be achieved, the log goes offline
 //!   instead, and the owner must not write the clean-shutdown marker.
+//! - Flushed before sealed: an index of the active segment shows that every batch is durable.
 
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, sometimes};
 
@@ -26,6 +27,8 @@ use crate::{Log, LogEvent, LogPhase};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shutdown {
     Draining,
+    /// Waiting for this many syncs.
+    Flushing(usize),
     Sealing,
     /// Waiting for this many operations.
     Syncing(usize),
@@ -206,6 +209,7 @@ impl Log {
                     && self.compaction.running.is_none()
                     && self.ops.is_empty()
             }
+            Some(Shutdown::Flushing(outstanding)) => outstanding == 0,
             Some(Shutdown::Sealing) => self.rewrites.is_empty(),
             Some(Shutdown::Over) => !self.ops.is_late(),
             _ => false,
@@ -225,7 +229,8 @@ impl Log {
         }
         while self.can_shut_down() {
             match self.shutdown {
-                Some(Shutdown::Draining) => {
+                Some(Shutdown::Draining) => self.flush_all(fx),
+                Some(Shutdown::Flushing(_)) => {
                     self.seal_all();
                     self.shutdown = Some(Shutdown::Sealing);
                 }
@@ -273,7 +278,19 @@ impl Log {
         }
     }
 
-    /// Trims the active segment and syncs every file that may have unsynced writes.
+    /// Syncs every segment that may have unsynced writes.
+    fn flush_all(&mut self, fx: &mut impl Emit) {
+        let unsynced = self.writer.unsynced.iter();
+        let unsynced = unsynced.filter(|it| self.flushed < it.to);
+        let files: Vec<File> = unsynced.map(|it| it.file).collect();
+        sometimes!(fx, "a shutdown synced unflushed records", if !files.is_empty());
+        self.shutdown = Some(Shutdown::Flushing(files.len()));
+        for file in files {
+            self.ops.issue(PendingOp::Shutdown, DiskOp::Sync(file), fx);
+        }
+    }
+
+    /// Trims the active segment, and syncs the directory.
     fn sync_all(&mut self, fx: &mut impl Emit) {
         let mut ops = Vec::new();
         if let Some(active) = self.active().filter(|_| self.modified)
@@ -282,14 +299,6 @@ impl Log {
             let len = active.size;
             ops.push(DiskOp::Truncate { file, len });
         }
-        let flushed = self.flushed;
-        let unsynced = self.writer.unsynced.iter();
-        let unsynced: Vec<File> = unsynced
-            .filter(|u| u.to > flushed)
-            .map(|u| u.file)
-            .collect();
-        sometimes!(fx, "a shutdown synced unflushed records", if !unsynced.is_empty());
-        ops.extend(unsynced.into_iter().map(DiskOp::Sync));
         if self.modified {
             ops.push(DiskOp::SyncDir(self.directory.dir));
         }
@@ -340,6 +349,7 @@ impl Log {
             Ok(_) => {}
         }
         self.shutdown = match self.shutdown {
+            Some(Shutdown::Flushing(outstanding)) => Some(Shutdown::Flushing(outstanding - 1)),
             Some(Shutdown::Syncing(more)) if more > 1 => Some(Shutdown::Syncing(more - 1)),
             Some(Shutdown::Syncing(_)) => return self.release_files(),
             Some(Shutdown::Renaming) => return self.issue_removal_step(Shutdown::Naming, fx),

@@ -1,7 +1,7 @@
 //! Opens a log after a clean shutdown. Only the tail of the active segment is read, starting at its
 //! last index entry. If the indexes do not match the segment, it is read from the start.
 
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Mode, Offset};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Mode, Offset, sometimes};
 use ottla_record::{HEADER_LEN, Header};
 
 use crate::Start;
@@ -14,6 +14,23 @@ use crate::open::{Opening, OpeningStage};
 use crate::segments::{Certainty, Newest, newest_timestamp};
 
 impl Opening {
+    /// A node's clean shutdown says nothing about a log that it has not opened since a crash. The
+    /// active segment has an offset index only from its log's shutdown until the next write.
+    pub(super) fn check_clean_shutdown(&mut self, fx: &mut impl Emit) {
+        let last = self.bases().next_back();
+        let is_unclosed =
+            last.is_some_and(|it| !self.found.contains_key(&FileName::OffsetIndex(it)));
+        if is_unclosed && let Start::Clean { log_start, end } = self.start {
+            sometimes!(fx, "a log had missed its node's clean shutdown");
+            self.was_clean = false;
+            self.start = Start::Recover {
+                from: end,
+                log_start,
+                show: false,
+            };
+        }
+    }
+
     /// After a clean shutdown, loads the active segment's indexes to find where to start scanning.
     /// Starts a full scan if they cannot be used.
     pub(crate) fn read_tail(&mut self, fx: &mut impl Emit) {

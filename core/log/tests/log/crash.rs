@@ -469,6 +469,38 @@ fn log_does_not_open_until_its_tail_is_rewritten() {
     }
 }
 
+/// The node was killed at each step of the log's shutdown. Its next run did not open the log, and
+/// ended cleanly.
+#[test]
+fn log_that_missed_a_clean_shutdown_is_durable_once_it_is_open() {
+    let clean = Start::Clean {
+        log_start: Offset(0),
+        end: Offset(0),
+    };
+    for steps in 0.. {
+        let mut world = World::new(LogConfig::default());
+        world.flushing = false;
+        world.append(plain(2, 60, 999_000), 0).expect("appended");
+        world.run();
+        let contents = world.contents();
+        world.log.stop(world.now, &mut world.fx);
+        for _ in 0..steps {
+            world.settle();
+            world.perform();
+        }
+        let opened = World::opened(world.disk.killed(), LogConfig::default(), clean, 1);
+        assert_eq!(opened.log.flushed(), Offset(2));
+        for seed in 0..8 {
+            let disk = opened.disk.clone().cut(&mut Rng::new([5; 32]).child(seed));
+            let mut after = World::opened(disk, LogConfig::default(), clean, 1);
+            assert_eq!(after.served(), contents, "killed after {steps} steps");
+        }
+        if world.log.phase() == LogPhase::Closed {
+            break;
+        }
+    }
+}
+
 #[test]
 fn torn_batch_after_clean_shutdown_is_a_hole_or_closes_the_metadata_log() {
     let mut world = World::new(LogConfig::default());
