@@ -337,7 +337,10 @@ impl CommittedLog {
                     && (required.compacted || it.crc == found.crc)
             };
             let committed = self.batches.get(&base);
-            if !committed.is_some_and(matches) {
+            // A filler also replaces a hole whose batches were corrupt before they were committed.
+            let last = || self.batches.range(..found.next_offset).next_back();
+            let replaces_nothing = is_empty && last().is_none_or(|(_, it)| it.next_offset <= base);
+            if !replaces_nothing && !committed.is_some_and(matches) {
                 return Err(format!(
                     "has {found:?} at offset {base}, where {committed:?} is committed"
                 ));
