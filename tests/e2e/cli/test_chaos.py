@@ -191,7 +191,8 @@ def test_order_without_comparable_outputs_is_undecided(ottla):
 
 @pytest.mark.nightly
 def test_records_with_a_schema_are_matched(ottla):
-    (ottla.home / "order.avsc").write_text(json.dumps({"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}))
+    fields = [{"name": name, "type": "long"} for name in ("id", "amount")]
+    (ottla.home / "order.avsc").write_text(json.dumps({"type": "record", "name": "Order", "fields": fields}))
     arguments = (*TOPICS, "--expect", "exactly-once", *records(ottla, range(40)), "--schema", "order.avsc", *plan(ottla, "kill", "after"))
     assert chaos(ottla, *arguments, "--", *SERVICE, code=1)["violation"]["kind"] == "duplicated"
 
@@ -248,9 +249,9 @@ def test_record_is_followed_through_a_retry_topic(ottla, version, code):
 @pytest.mark.nightly
 def test_loss_in_a_slow_retry_topic_is_not_blamed_on_a_later_fault(ottla):
     ottla.env["RETRY_DELAY_SECONDS"] = "4"
-    faults = plan(ottla, "kill", {"later-ms": 1500}, {"api": "Produce", "topic": "orders-retry"}, then=[fault("disconnect", "after")])
+    faults = plan(ottla, "kill", "after", {"api": "OffsetCommit", "topic": "orders-retry"}, then=[fault("disconnect", "after")])
     report = chaos(ottla, *TOPICS, *faults, *records(ottla, range(40)), "--", sys.executable, GALLERY / "delayed-retry" / "wrong.py", code=1)
-    assert report["violation"]["faults"] == ["kill the instance 1500 ms after the response to a Produce to orders-retry"]
+    assert report["violation"]["faults"] == ["kill the instance after the broker handles an OffsetCommit for orders-retry"]
 
 
 @pytest.mark.nightly
