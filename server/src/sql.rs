@@ -48,7 +48,8 @@ pub(crate) fn execute(arguments: &[OsString]) -> Failure {
         ErrorKind::NotFound if program.is_relative() => format!(
             "this command needs the separate program {PROGRAM}, which is neither beside this one \
              nor on PATH\n\
-             install it from a checkout of Ottla: cargo install --locked --path sql"
+             install its release archive or wheel, or run this in a checkout of Ottla: \
+             cargo install --locked --path sql"
         ),
         _ => format!("cannot run {}: {error}", program.display()),
     })
