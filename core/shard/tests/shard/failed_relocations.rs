@@ -9,7 +9,7 @@ use ottla_shard::Query;
 
 use crate::cluster::{Cluster, DIR_ID, topic_id};
 use crate::disk::ROOT;
-use crate::relocations::{cluster, judge, place, setting};
+use crate::relocations::{cluster, judge, move_to_the_other_directory, place, setting};
 use crate::reopening::start_move;
 use crate::world::{SECOND, Sent, Setting, World, partition};
 
@@ -146,6 +146,32 @@ fn interrupted_move_of_a_topic_with_a_long_name_restarts() {
     world.query(1, 0, Query::Location);
     world.pass(2_000);
     assert_eq!(place(&mut world), (SECOND, false));
+}
+
+#[test]
+fn moved_replica_does_not_start_empty_before_the_metadata_has_its_new_directory() {
+    let mut cluster = Cluster::new();
+    cluster.topic("t", 1, 1);
+    cluster.place(1, 0, DIR_ID);
+    let mut world = World::over(Media::new(1 << 30), cluster, setting(1)).up();
+    world.produce(1, 0, -1, "before");
+    world.run();
+    move_to_the_other_directory(&mut world);
+    world.pass(120_000);
+    let (media, mut cluster) = world.killed();
+    cluster.elect(1, 0, 1);
+    let without_target = Setting {
+        has_all_dirs: false,
+        ..Setting::seed(1)
+    };
+    let mut world = World::over(media, cluster, without_target).up();
+    let ticket = world.produce(1, 0, -1, "after");
+    world.run();
+    let rejected = Err(ErrorCode::KafkaStorageError);
+    assert_eq!(world.produce_result(ticket), Some(rejected));
+    let (media, cluster) = world.killed();
+    let mut world = World::over(media, cluster, setting(1)).up();
+    assert_eq!(world.all(1, 0), [(0, "before".to_owned())]);
 }
 
 #[test]

@@ -415,9 +415,10 @@ impl Relocator<'_> {
         );
         self.dirs[it.from].replicas -= 1;
         self.dirs[it.to].replicas += 1;
-        self.dirs[it.from].checkpoints.forget(&key);
+        self.dirs[it.from].checkpoints.remove_entry(&key);
         if partition.leaving {
-            self.dirs[it.to].checkpoints.forget(&key); // its topic was deleted meanwhile
+            // Its topic was deleted meanwhile.
+            partition.forget_everywhere(self.dirs);
         }
         self.pause(now.mono);
         RelocationAction::Reopen(it.slot)
