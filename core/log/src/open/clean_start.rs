@@ -22,7 +22,9 @@ impl Opening {
             last.is_some_and(|it| !self.found.contains_key(&FileName::OffsetIndex(it)));
         if is_unclosed && let Start::Clean { log_start, end } = self.start {
             sometimes!(fx, "a log had missed its node's clean shutdown");
-            self.was_clean = false;
+            // If an operator has deleted the index with the checkpoints and the inventory, nothing
+            // else keeps old corruption from counting as a torn write.
+            self.was_clean = end.max(self.inventory.end) == Offset(0);
             self.start = Start::Recover {
                 from: end,
                 log_start,

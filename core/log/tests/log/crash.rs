@@ -502,6 +502,30 @@ fn log_that_missed_a_clean_shutdown_is_durable_once_it_is_open() {
 }
 
 #[test]
+fn corrupt_batch_after_clean_shutdown_is_a_hole_without_index_and_checkpoints() {
+    let mut world = World::new(LogConfig::default());
+    for _ in 0..3 {
+        world.append(plain(1, 60, 999_000), 0).expect("appended");
+    }
+    world.run();
+    world.stop();
+    let mut disk = world.disk.killed();
+    let path = "t-0/00000000000000000000.log";
+    let mut bytes = disk.bytes(path).expect("there").to_vec();
+    let in_second_batch = bytes.len() / 2;
+    bytes[in_second_batch] ^= 1;
+    put(&mut disk, path, &bytes);
+    drop_file(&mut disk, "t-0/00000000000000000000.index");
+    let clean = Start::Clean {
+        log_start: Offset(0),
+        end: Offset(0),
+    };
+    let world = World::opened(disk, LogConfig::default(), clean, 1);
+    assert_eq!(world.holes(), [(1, 2)]);
+    assert_eq!(world.log.assigned(), Offset(3));
+}
+
+#[test]
 fn torn_batch_after_clean_shutdown_is_a_hole_or_closes_the_metadata_log() {
     let mut world = World::new(LogConfig::default());
     for i in 0..3 {
