@@ -134,7 +134,8 @@ impl Shard {
         let partition = &mut self.partitions[slot];
         match verdict {
             None if partition.awaits_replicas && !was_waiting => {
-                let why = "its log may have lost its end, and other replicas have not responded";
+                let why =
+                    "its log may lack committed records, and other replicas have not responded";
                 self.repairs.on_found(now, partition, why, &mut self.timers);
             }
             None => {}

@@ -176,8 +176,8 @@ impl Comparison {
             Step::WaitForBlocked(node) => format!("it can fetch them from node {node}"),
         };
         let text = format!(
-            "{name}: this replica may have lost committed records after offset {end}, and does \
-             not lead until {reason}. See ottla topic repair {}",
+            "{name}: this replica may lack committed records after offset {end}, and does not \
+             lead until {reason}. See ottla topic repair {}",
             partition.topic
         );
         partition.report_once(Level::Warn, text, fx);
