@@ -57,27 +57,6 @@ impl Partition {
                 dir.checkpoints.remove_entry(&key);
             }
         }
-        self.forget_earlier_dirs(dirs);
-    }
-
-    /// Removes a moved replica's offsets from its earlier log directory, once the metadata has the
-    /// new one. Until then only they show that it is not empty, if the new directory fails.
-    pub fn forget_earlier_dirs(&self, dirs: &mut LogDirs) {
-        // A move records the replica in its target before it ends.
-        if !self.is_open() || self.relocating || self.was_moved(dirs) {
-            return;
-        }
-        let others = dirs.iter_mut().enumerate().filter(|it| it.0 != self.dir);
-        for (_, dir) in others.filter(|it| !it.1.offline) {
-            dir.checkpoints.forget(&self.key());
-        }
-    }
-
-    /// Removes a deleted replica's offsets, which a later topic with its name must not inherit.
-    pub fn forget_everywhere(&self, dirs: &mut LogDirs) {
-        for dir in dirs.iter_mut().filter(|it| !it.offline) {
-            dir.checkpoints.forget(&self.key());
-        }
     }
 
     /// The replica's entry in its log directory's inventory.

@@ -167,7 +167,6 @@ impl Shard {
                 // A delayed report may have overwritten a newer one on the controller.
                 let partition = &self.partitions[slot];
                 self.assignments.check(slot, partition, &self.dirs);
-                partition.forget_earlier_dirs(&mut self.dirs);
             }
         }
     }
@@ -277,10 +276,11 @@ impl Shard {
         };
         self.fail_waiters(slot, error, fx);
         let partition = &mut self.partitions[slot];
-        partition.forget_everywhere(&mut self.dirs);
-        if self.dirs[partition.dir].offline {
+        let dir = &mut self.dirs[partition.dir];
+        if dir.offline {
             return self.free(slot);
         }
+        dir.checkpoints.forget(&partition.key());
         if !partition.has_own_files(self.opener.found_in(&partition.dir_name).is_some()) {
             self.free(slot);
         } else if partition.remove_log(fx) {

@@ -180,6 +180,7 @@ impl Shard {
         if self.shutdown.waits_for(slot) {
             return self.stop_log(now, slot, fx);
         }
+        partition.mark_place(&self.dirs);
         self.startup_report.on_opened(partition);
         self.assignments.check(slot, partition, &self.dirs);
         self.relocator().on_opened(slot, fx);

@@ -148,30 +148,56 @@ fn interrupted_move_of_a_topic_with_a_long_name_restarts() {
     assert_eq!(place(&mut world), (SECOND, false));
 }
 
-#[test]
-fn moved_replica_does_not_start_empty_before_the_metadata_has_its_new_directory() {
+/// A node with two log directories, whose only replica the metadata assigns to the first.
+fn assigned_to_first_dir() -> World {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 1);
     cluster.place(1, 0, DIR_ID);
-    let mut world = World::over(Media::new(1 << 30), cluster, setting(1)).up();
-    world.produce(1, 0, -1, "before");
-    world.run();
-    move_to_the_other_directory(&mut world);
-    world.pass(120_000);
+    World::over(Media::new(1 << 30), cluster, setting(1)).up()
+}
+
+fn restart_without_second_dir(world: World) -> World {
     let (media, mut cluster) = world.killed();
     cluster.elect(1, 0, 1);
-    let without_target = Setting {
+    let without_second = Setting {
         has_all_dirs: false,
         ..Setting::seed(1)
     };
-    let mut world = World::over(media, cluster, without_target).up();
-    let ticket = world.produce(1, 0, -1, "after");
+    World::over(media, cluster, without_second).up()
+}
+
+#[test]
+fn moved_replica_does_not_start_empty_before_the_metadata_has_its_new_directory() {
+    // After a long wait, the first directory's checkpoints no longer have the replica.
+    let cases = [(0, 0), (0, 120_000), (1, 0), (1, 120_000)];
+    for (records_before, wait_ms) in cases {
+        let mut world = assigned_to_first_dir();
+        for _ in 0..records_before {
+            world.produce(1, 0, -1, "before");
+        }
+        world.pass(120_000);
+        move_to_the_other_directory(&mut world);
+        world.produce(1, 0, -1, "after");
+        world.pass(wait_ms);
+        let mut world = restart_without_second_dir(world);
+        let ticket = world.produce(1, 0, -1, "rejected");
+        world.run();
+        let rejected = Err(ErrorCode::KafkaStorageError);
+        assert_eq!(world.produce_result(ticket), Some(rejected));
+        let (media, cluster) = world.killed();
+        let mut world = World::over(media, cluster, setting(1)).up();
+        assert_eq!(world.all(1, 0).len(), records_before + 1);
+    }
+}
+
+#[test]
+fn empty_replica_is_served_while_another_disk_is_missing() {
+    let mut world = assigned_to_first_dir();
     world.run();
-    let rejected = Err(ErrorCode::KafkaStorageError);
-    assert_eq!(world.produce_result(ticket), Some(rejected));
-    let (media, cluster) = world.killed();
-    let mut world = World::over(media, cluster, setting(1)).up();
-    assert_eq!(world.all(1, 0), [(0, "before".to_owned())]);
+    let mut world = restart_without_second_dir(world);
+    let ticket = world.produce(1, 0, -1, "first");
+    world.run();
+    assert_eq!(world.produce_result(ticket), Some(Ok(0)));
 }
 
 #[test]

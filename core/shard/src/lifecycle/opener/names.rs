@@ -4,7 +4,7 @@
 use std::ops::Bound;
 
 use ottla_log::files::aside_name;
-use ottla_machine::{DiskOp, Emit, Fault, LeaderEpoch, Level, Name, Now};
+use ottla_machine::{DiskOp, Emit, Fault, Level, Name, Now};
 
 use super::Opener;
 use crate::ShardEffects;
@@ -114,14 +114,12 @@ impl Opener {
     }
 
     /// Whether a partition has no directory although it had records. Kafka's checkpoints name no
-    /// topic id, and after a crash may still describe an earlier topic with this name. Without an
-    /// inventory, they count then only if the partition may have moved to a failed log directory.
+    /// topic id, and after a crash may still describe an earlier topic with this name.
     pub(super) fn is_missing(&self, partition: &Partition, dirs: &LogDirs) -> bool {
         let offsets = dirs[partition.dir].checkpoints.offsets_of(&partition.key());
-        let is_new = partition.metadata.leader_epoch == LeaderEpoch(0);
         let durable_end = match partition.inventory_entry(dirs) {
             Some(entry) => entry.log.end,
-            None if dirs.was_clean() || dirs.has_failed() && !is_new => offsets.recovery_point,
+            None if dirs.was_clean() => offsets.recovery_point,
             None => return false,
         };
         !self.found.contains_key(&partition.dir_name) && durable_end > offsets.log_start

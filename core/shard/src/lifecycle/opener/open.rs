@@ -62,11 +62,14 @@ impl Opener {
             let check =
                 DirectoryCheck::begin(owner, dir.dir, name, topic_id, &mut partition.names, fx);
             partition.stage = PartitionStage::Checking(check);
-        } else if self.is_missing(partition, dirs) {
-            let why = format!("{name} is missing, and may be in a log directory that is absent");
-            return Err((slot, OpenFailure::Unusable(why)));
         } else if partition.is_elsewhere(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
+        } else if partition.may_be_on_failed_dir(dirs) || self.is_missing(partition, dirs) {
+            let why = format!(
+                "{name} is missing, and may be in a log directory that has failed. Repair that \
+                 directory. If you remove it from log.dirs, the replica starts without its records"
+            );
+            return Err((slot, OpenFailure::Unusable(why)));
         } else {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         }
@@ -123,8 +126,7 @@ impl Opener {
 
     /// Whether the replica had records in its log directory, and cannot be in another one.
     fn has_lost_directory(&self, partition: &Partition, dirs: &LogDirs) -> bool {
-        let is_listed = partition.inventory_entry(dirs).is_some();
-        let belongs_here = !partition.is_elsewhere(dirs) && (is_listed || !dirs.has_failed());
+        let belongs_here = !partition.is_elsewhere(dirs) && !dirs.has_failed();
         belongs_here && self.is_missing(partition, dirs)
     }
 

@@ -415,10 +415,9 @@ impl Relocator<'_> {
         );
         self.dirs[it.from].replicas -= 1;
         self.dirs[it.to].replicas += 1;
-        self.dirs[it.from].checkpoints.remove_entry(&key);
+        self.dirs[it.from].checkpoints.forget(&key);
         if partition.leaving {
-            // Its topic was deleted meanwhile.
-            partition.forget_everywhere(self.dirs);
+            self.dirs[it.to].checkpoints.forget(&key); // its topic was deleted meanwhile
         }
         self.pause(now.mono);
         RelocationAction::Reopen(it.slot)
