@@ -31,13 +31,14 @@ const OWN_KEYS: (char, u64) = ('v', 3);
 /// The clean shutdown file.
 const CLEAN: &str = ".kafka_cleanshutdown";
 
-/// Returns what was appended, in order. `nth` must be unique in the run.
+/// Returns what was appended, in order. `nth` must be unique in the run. `is_spared` selects the
+/// partitions to leave alone, and also gets their topic's name.
 pub(crate) fn visit(
     media: &mut Storage,
     draw: Draw,
     nth: u32,
     wall: i64,
-    is_corrupt: impl Fn(Partition) -> bool,
+    is_spared: impl Fn(Partition, &str) -> bool,
 ) -> Vec<Appended> {
     let mut visitor = Visitor {
         draw,
@@ -48,7 +49,7 @@ pub(crate) fn visit(
     };
     for dir in on_disk::names(media, "") {
         let mut stream = draw.stream(Domain::Visit, entity(&dir) ^ u64::from(nth));
-        let tail = Tail::of(media, &dir).filter(|tail| !is_corrupt(tail.partition));
+        let tail = Tail::of(media, &dir).filter(|tail| !is_spared(tail.partition, &tail.topic));
         if let Some(mut tail) = tail.filter(|_| !stream.one_in(3)) {
             visitor.serve(&mut tail, &mut stream);
             let writable = "the disk was writable before the stop";
@@ -218,7 +219,7 @@ mod tests {
         let (mut open, mut ended) = (0, 0);
         for nth in 1..40 {
             let mut media = media.clone();
-            let left = visit(&mut media, Draw::new(nth.into()), nth, 5, |_| false);
+            let left = visit(&mut media, Draw::new(nth.into()), nth, 5, |_, _| false);
             let log = on_disk::log(&media, "t0-0", false);
             assert!(!log.torn);
             let behind = log.batches.iter().skip(1).map(|batch| batch.base);
@@ -228,7 +229,9 @@ mod tests {
             let is_end = |left: &&Appended| matches!(left.what, What::End { .. });
             ended += left.iter().filter(is_end).count();
             // The next visit finds the transactions that this one left open.
-            let later = visit(&mut media, Draw::new(nth.into()), nth + 100, 5, |_| false);
+            let later = visit(&mut media, Draw::new(nth.into()), nth + 100, 5, |_, _| {
+                false
+            });
             let known = tail.open.keys();
             let end_of = |id: &&i64| later.iter().any(|left| left.producer == **id);
             ended += known.filter(end_of).count();
@@ -236,7 +239,7 @@ mod tests {
         assert!(open > 5 && ended > 40, "{open} open, {ended} ended");
         let before = media.clone();
         let mut media = media;
-        assert!(visit(&mut media, Draw::new(1), 1, 5, |_| true).is_empty());
+        assert!(visit(&mut media, Draw::new(1), 1, 5, |_, _| true).is_empty());
         assert_eq!(
             on_disk::log(&media, "t0-0", false),
             on_disk::log(&before, "t0-0", false)

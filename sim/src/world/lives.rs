@@ -2,6 +2,8 @@
 
 use ottla_broker::{Broker, BrokerCommand};
 use ottla_machine::{NodeId, Time};
+use ottla_metadata::Resource;
+use ottla_metadata::config::standby_source;
 
 use super::process::{Crash, Process};
 use super::{Phase, World, add};
@@ -221,9 +223,14 @@ impl World {
 
     fn visit(&mut self, id: NodeId) {
         let (life, wall) = (self.nodes[index(id)].life, self.clock.wall(self.now));
-        let is_corrupt = |partition| self.fault_log.is_damaged(partition);
+        let image = self.observer.image();
+        // Kafka does not know that a standby topic accepts only copies.
+        let is_standby =
+            |topic: &str| standby_source(image.config(&Resource::topic(topic))).is_some();
+        let is_spared =
+            |partition, topic: &str| self.fault_log.is_damaged(partition) || is_standby(topic);
         let media = &mut self.env.nodes[index(id)].media;
-        let left = visit(media, self.env.draw, life, wall, is_corrupt);
+        let left = visit(media, self.env.draw, life, wall, is_spared);
         self.notify(Lane::Fault, id, &Seen::KafkaWrote { left: &left });
     }
 

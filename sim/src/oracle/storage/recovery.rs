@@ -43,8 +43,14 @@ impl Oracle for Recovery {
             };
             let found = found.get(&partition);
             let left = &*with_restored(left, found, rehearsal.left, scene.media);
-            // Deleted offsets are not reused, even if only the checkpoint records them.
-            let end = left.end.max(starts.get(&left.dir).copied().unwrap_or(0));
+            // Deleted offsets are not reused, even if only the inventory or a checkpoint has them.
+            let listed = on_disk::inventory_entry(rehearsal.left, &left.dir);
+            let listed = listed.filter(|it| it.topic_id == replica.id.topic_id.0);
+            let start = starts
+                .get(&left.dir)
+                .copied()
+                .max(listed.map(|it| it.log_start.0));
+            let end = left.end.max(start.unwrap_or(0));
             // Coordinators append by themselves when members expire and transactions end.
             let ledger = scene.ledger;
             let is_internal = ledger.has_internal_writes(replica.topic, replica.id.index);

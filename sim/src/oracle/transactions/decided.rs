@@ -40,8 +40,9 @@ struct ClientTransaction {
     commits: BTreeSet<u64>,
     /// Whether it was committed, and when the client received that response.
     reported: Option<(bool, Nanos)>,
-    /// The offsets that it commits. `sent_at` is the time of the first such request.
-    offsets: BTreeMap<Key, Commit>,
+    /// The offsets that it commits. A retry may have other metadata, and any attempt may arrive
+    /// last. `sent_at` is the time of the first such request.
+    offsets: BTreeMap<Key, Vec<Commit>>,
     sent_at: Nanos,
     /// Whether OffsetFetch has returned one of them.
     is_fetched: bool,
@@ -152,7 +153,7 @@ impl Decided {
                 }
                 for (named, commit) in parts {
                     let key = (Arc::clone(group), Arc::clone(&named.topic), named.index);
-                    txn.offsets.insert(key, commit.clone());
+                    txn.offsets.entry(key).or_default().push(commit.clone());
                 }
             }
             _ => {}
@@ -297,7 +298,8 @@ impl Decided {
         }
         let is_initial = excuses::is_initial_offset(scene, topic, commit.offset, &commit.metadata);
         // The real client's transactions may commit equal values. The latest stands for all.
-        let has_it = |txn: &ClientTransaction| txn.offsets.get(key) == Some(commit);
+        let has_it =
+            |txn: &ClientTransaction| txn.offsets.get(key).is_some_and(|it| it.contains(commit));
         let equal = self.transactions.iter().filter(|(_, it)| has_it(it));
         let equal = equal.filter(|(_, it)| it.may_commit());
         let equal = Vec::from_iter(equal.map(|(name, txn)| (txn.sent_at, *name)));

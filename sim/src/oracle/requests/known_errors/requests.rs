@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode as E;
 use crate::history::consumer_and_streams;
 use crate::history::groups::{Commit, GroupRequest};
 use crate::history::transactions::TransactionRequest;
-use crate::history::{Batch, Named, Request, Seen, SentRequest};
+use crate::history::{Batch, Named, Request, Seen, SentRequest, Wrong};
 use crate::oracle::excuses::setting;
 use crate::oracle::{Join, Scene};
 use crate::script::Place;
@@ -112,6 +112,9 @@ fn batch_deserves(
             let is_compacted = configs("cleanup.policy").any(|it| it.contains("compact"));
             batch.wrong.is_some() || lacks_key && is_compacted
         }
+        // The flipped bit may mark the batch as transactional. Kafka too authorizes such a batch
+        // before it checks the CRC.
+        E::TransactionalIdAuthorizationFailed => batch.wrong == Some(Wrong::Corrupt),
         E::InvalidTimestamp => {
             let latest = scene.clock.earliest(sent.at, scene.at) + MAX_AHEAD_MS;
             batch.records.iter().any(|(_, time)| *time > latest)
