@@ -20,6 +20,7 @@ use ottla_metadata::config::StaticConfig;
 use ottla_replica::Replica;
 
 use crate::log_dirs::log_dir::LogDirs;
+use crate::maintenance::relocation::Relocations;
 use crate::partition::{Partition, Partitions};
 use crate::state::metadata_cache::MetadataCache;
 use crate::state::operations::{OpKind, Operations, PartitionOp};
@@ -99,8 +100,7 @@ pub(crate) struct LogCleaner<'a> {
     pub timers: &'a mut ShardTimers,
     pub dirs: &'a LogDirs,
     pub metadata: &'a MetadataCache,
-    /// The slot whose files are being copied to another log directory. They must not change.
-    pub moving: Option<u32>,
+    pub relocations: &'a Relocations,
 }
 
 impl LogCleaner<'_> {
@@ -147,6 +147,10 @@ impl LogCleaner<'_> {
 
     /// The dirty ratio of a log that is due for compaction.
     fn check(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) -> Option<u32> {
+        // A move starts only between compactions, which a log with a backlog would never be.
+        if self.relocations.is_due(self.partitions.get(slot)?.id) {
+            return None;
+        }
         let log = self.cleanable_log(slot)?;
         let rolls = log.roll_if_overdue(now, fx);
         let ratio = log.cleanable(now, fx);
@@ -220,7 +224,9 @@ impl LogCleaner<'_> {
         let partition = self.partitions.get_mut(slot)?;
         let dir = &self.dirs[partition.dir];
         let in_service = partition.is_open() && !dir.offline && !dir.stalled;
-        let cleanable = in_service && partition.settings.log.compact && self.moving != Some(slot);
+        // Files must not change while they are copied to another log directory.
+        let is_moving = self.relocations.moving_slot() == Some(slot);
+        let cleanable = in_service && partition.settings.log.compact && !is_moving;
         partition
             .replica_mut()
             .filter(|_| cleanable)

@@ -63,7 +63,7 @@ impl Shard {
             timers: &mut self.timers,
             dirs: &self.dirs,
             metadata: &self.metadata,
-            moving: self.relocations.moving_slot(),
+            relocations: &self.relocations,
         }
     }
 

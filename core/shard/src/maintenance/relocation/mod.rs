@@ -215,6 +215,11 @@ impl Relocations {
         self.current.as_ref().map(|it| it.slot)
     }
 
+    /// Whether a replica's move can start as soon as its log is ready.
+    pub fn is_due(&self, id: PartitionId) -> bool {
+        self.current.is_none() && self.requested.contains_key(&id)
+    }
+
     /// Whether a move waits for the checkpoints of this log directory.
     pub fn waits_for_save(&self, dir: usize) -> bool {
         let waits =
