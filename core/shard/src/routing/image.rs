@@ -276,11 +276,13 @@ impl Shard {
         };
         self.fail_waiters(slot, error, fx);
         let partition = &mut self.partitions[slot];
-        let dir = &mut self.dirs[partition.dir];
-        if dir.offline {
+        // An operator may have moved it. A later topic with its name must not inherit any offsets.
+        for dir in self.dirs.iter_mut().filter(|it| !it.offline) {
+            dir.checkpoints.forget(&partition.key());
+        }
+        if self.dirs[partition.dir].offline {
             return self.free(slot);
         }
-        dir.checkpoints.forget(&partition.key());
         if !partition.has_own_files(self.opener.found_in(&partition.dir_name).is_some()) {
             self.free(slot);
         } else if partition.remove_log(fx) {
