@@ -365,7 +365,7 @@ def test_of_several_log_directories_none_is_begun_anew(node, tmp_path):
     ottla.start()
     with Connection(ottla.address) as raw:
         refused = {partition for partition in range(6) if raw.produce("spread", [b"of ours"], partition).error_code == 56}
-    brokers.wait_until(lambda: "are assigned to a missing log directory" in ottla.stderr(), "a word about it")
+    brokers.wait_until(lambda: "may be in a missing log directory" in ottla.stderr(), "a word about it")
     assert refused == there and ottla.stop() == ottla.CLEAN_EXIT
     for path in other.glob("*-[0-9]*"):
         path.rename(ottla.data / path.name)

@@ -128,7 +128,7 @@ impl StartupReport {
         }
         if let Some((count, names)) = self.elsewhere.summary() {
             let text = format!(
-                "{count} of the partitions ({names}) are assigned to a missing log directory and \
+                "{count} of the partitions ({names}) may be in a missing log directory and \
                  are not served. Add that directory, or a copy of it, to log.dirs. If it is lost, \
                  stop the node and remove every failed directory from log.dirs. To restart a \
                  partition empty, create an empty directory with its name in another one"

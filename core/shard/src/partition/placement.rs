@@ -39,7 +39,9 @@ impl Partition {
     /// Whether a replica without a directory may have one on a failed disk. Its assignment does
     /// not rule that out, because the metadata records a move only afterwards.
     pub fn may_be_on_failed_dir(&self, dirs: &LogDirs) -> bool {
-        !self.has_opened && !self.is_new() && dirs.has_failed()
+        // A restart ends a leader's first epoch, but only moves a follower to the ELR.
+        let may_have_records = !self.is_new() || self.metadata.elr.contains(&self.node);
+        may_have_records && !self.has_opened && dirs.has_failed()
     }
 
     /// Gives an empty log a directory on a node with several disks, so that the failure of another
@@ -51,16 +53,11 @@ impl Partition {
         }
     }
 
-    /// Whether the replica was just created, with its partition or by a reassignment. A restart
-    /// ends the leader's epoch, and takes a follower out of the ISR.
+    /// Whether the replica was just created, with its partition or by a reassignment.
     fn is_new(&self) -> bool {
-        let is_first_epoch = self.metadata.leader_epoch == LeaderEpoch(0);
-        // A partition that is created while this node is fenced has it in the ELR from the start.
-        let has_left_isr =
-            self.metadata.elr.contains(&self.node) && 0 < self.metadata.partition_epoch;
         let is_adding = self.metadata.adding.contains(&self.node);
         let may_lead = self.is_in_isr_or_elr() || self.is_last_known_leader();
-        is_first_epoch && !has_left_isr || is_adding && !may_lead
+        self.metadata.leader_epoch == LeaderEpoch(0) || is_adding && !may_lead
     }
 
     /// Whether the partition has no leader, and this replica was its last one.

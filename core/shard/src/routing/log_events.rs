@@ -227,7 +227,7 @@ impl Shard {
                 self.repairs.on_found(now, partition, why, &mut self.timers)
             }
             _ if partition.is_lost(&self.dirs) => {
-                let why = "its log directory is no longer on this node";
+                let why = "it may be in a log directory that is missing";
                 self.repairs.on_found(now, partition, why, &mut self.timers);
             }
             _ => {}

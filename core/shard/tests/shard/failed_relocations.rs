@@ -217,6 +217,23 @@ fn replica_on_a_missing_disk_is_not_reported_as_lost() {
 }
 
 #[test]
+fn eligible_follower_without_a_directory_is_reported_as_lost_beside_a_missing_disk() {
+    let mut cluster = Cluster::new();
+    cluster.topic_on("t", 1, 1, &[1, 2], &[2, 1]);
+    cluster.place_first(1, 0, Uuid::ONE);
+    cluster.isr(1, 0, &[2]);
+    cluster.elr(1, 0, &[1]);
+    let setting = Setting {
+        has_all_dirs: false,
+        ..setting(1)
+    };
+    let mut world = World::over(Media::new(1 << 30), cluster, setting).up();
+    world.run();
+    let lost = (partition(1, 0), ottla_metadata::Partition::LOST);
+    assert_eq!(world.placed, [lost]);
+}
+
+#[test]
 fn new_replica_queued_for_a_failed_disk_is_reported() {
     let mut cluster = Cluster::new();
     cluster.topic("t", 1, 200);

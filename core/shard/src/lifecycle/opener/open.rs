@@ -62,14 +62,11 @@ impl Opener {
             let check =
                 DirectoryCheck::begin(owner, dir.dir, name, topic_id, &mut partition.names, fx);
             partition.stage = PartitionStage::Checking(check);
-        } else if partition.is_elsewhere(dirs) {
-            return Err((slot, OpenFailure::Elsewhere));
-        } else if partition.may_be_on_failed_dir(dirs) || self.is_missing(partition, dirs) {
-            let why = format!(
-                "{name} is missing, and may be in a log directory that has failed. Repair that \
-                 directory. If you remove it from log.dirs, the replica starts without its records"
-            );
+        } else if self.is_missing(partition, dirs) {
+            let why = format!("{name} is missing, and may be in a log directory that is absent");
             return Err((slot, OpenFailure::Unusable(why)));
+        } else if partition.is_elsewhere(dirs) || partition.may_be_on_failed_dir(dirs) {
+            return Err((slot, OpenFailure::Elsewhere));
         } else {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         }
