@@ -165,7 +165,13 @@ impl World {
             let is_empty =
                 |id: &NodeId| damage::is_empty_replica(&self.env.nodes[index(*id)].media, &dir);
             let is_standby = crate::script::standby::source_of(&topic.name).is_some();
-            if assignment.replicas.iter().all(is_empty) && !is_standby {
+            // A tiered log does not take its start offset from its first segment.
+            let configs = self
+                .observer
+                .image()
+                .config(&ottla_metadata::Resource::topic(&topic.name));
+            let is_tiered = configs.is_some_and(|it| it.contains_key("remote.storage.enable"));
+            if assignment.replicas.iter().all(is_empty) && !is_standby && !is_tiered {
                 for id in &assignment.replicas {
                     let media = &mut self.env.nodes[index(*id)].media;
                     damage::start_at(media, &dir, i64::from(i32::MAX) - 20);
