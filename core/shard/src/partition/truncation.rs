@@ -116,8 +116,13 @@ impl Partition {
                  none of this log's records"
             ),
         };
+        // Tiered storage cannot tell whether the records that it contradicts were committed.
+        let reason = match self.remote_state {
+            Some(_) => "which replace this replica's last ones, as after a change of leader",
+            None => "after an unclean election",
+        };
         match is_unclean {
-            true => fx.note(Level::Warn, format!("{text}, after an unclean election")),
+            true => fx.note(Level::Warn, format!("{text}, {reason}")),
             false => fx.note(Level::Info, text),
         }
     }
