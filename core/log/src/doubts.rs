@@ -4,7 +4,8 @@
 //! | doubt | arises when | ends when |
 //! |---|---|---|
 //! | The end (`<offset>.unconfirmed`) | recovery finds a bad or missing tail that other replicas may have | the owner calls [`Log::confirm_end`] |
-//! | The producer state (`<offset>.unreplayed`) and the leader epochs (`<offset>.guessed`) | recovery skips a hole | the log is opened again without holes |
+//! | The producer state (`<offset>.unreplayed`) | recovery skips a hole | the log is opened again without holes |
+//! | The leader epochs (`<offset>.guessed`) | the inventory lacks those of such a hole | the same |
 //! | The start | the first segment starts after the recorded log start offset | another replica shows its own start |
 //!
 //! Invariants:
@@ -16,7 +17,7 @@ use std::ops::Range;
 
 use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Name, Offset, shrink};
 
-use crate::disk::file_names::{GUESSED, UNCONFIRMED, UNREPLAYED, name};
+use crate::disk::file_names::{UNCONFIRMED, UNREPLAYED, name};
 use crate::disk::ops::PendingOp;
 use crate::rewrites::Purpose;
 use crate::segments::Segment;
@@ -89,6 +90,12 @@ impl Log {
             let are_gone = self.holes().all(|it| it.end < unreplayed.from);
             (unreplayed.is_outdated || are_gone) && !self.is_replacing()
         })
+    }
+
+    /// The offset after which a hole may hide the start of a leader epoch, if there is such a hole.
+    pub(crate) fn guessed_from(&self) -> Option<Offset> {
+        let known_to = self.doubts.unreplayed?.epochs_known_to;
+        self.holes().any(|it| known_to < it.end).then_some(known_to)
     }
 
     /// Whether the leader epoch after a hole that ends at `end` may have started inside it.
@@ -189,11 +196,6 @@ impl Log {
     pub(crate) fn write_unreplayed_marker(&mut self) {
         if let Some(unreplayed) = self.doubts.unreplayed {
             self.write_marker(name(unreplayed.from.0, UNREPLAYED));
-            // The next inventory will list the guesses as if they were known.
-            let known_to = unreplayed.epochs_known_to;
-            if self.holes().any(|it| known_to < it.end) {
-                self.write_marker(name(known_to.0, GUESSED));
-            }
         }
     }
 

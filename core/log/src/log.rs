@@ -83,6 +83,8 @@ pub struct Log {
     pub(crate) is_unreadable: bool,
     /// The segments that the owner's stored inventories may list.
     pub(crate) pins: Pins,
+    /// See [`Log::set_replicated`].
+    pub(crate) is_replicated: bool,
     pub(crate) doubts: Doubts,
 }
 
@@ -144,6 +146,7 @@ impl Log {
             will_reopen: false,
             is_unreadable: false,
             pins: Pins::NONE,
+            is_replicated: false,
             doubts: Doubts::default(),
         };
         match start {

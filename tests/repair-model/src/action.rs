@@ -28,6 +28,8 @@ pub struct Disk {
     pub fault: Fault,
     /// The end offset in its inventory, which lags by any amount.
     pub inventory: u8,
+    /// Whether that inventory is lost, with its leader epochs. This counts as a further damage.
+    pub has_lost_inventory: bool,
     /// Its stored high watermark, which lags by any amount.
     pub high_watermark: u8,
 }

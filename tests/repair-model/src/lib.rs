@@ -8,8 +8,9 @@
 //! `replication` transcribe the rules around them, which the log and the shard must follow.
 //! [`released`] transcribes the rules of release 0.3.0, which lose records.
 //!
-//! [`Loss`] and [`Stall`] mark the histories that no protocol can get right. A guessed leader epoch
-//! causes other losses and stalls, so the proofs assume that recovery knows the epochs of a hole.
+//! [`Loss`] and [`Stall`] mark the histories that no protocol can get right. Recovery knows the
+//! leader epochs of a hole, because the inventory lists an epoch before its first record is written.
+//! Without that inventory it has to guess, which causes other stalls and losses.
 //!
 //! The model leaves out:
 //! - delayed metadata, and requests and responses that are outdated when they arrive;

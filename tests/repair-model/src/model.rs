@@ -45,8 +45,8 @@ pub struct Bounds {
     pub tears: Option<u8>,
     /// Whether damage includes [`Fault::RollBack`].
     pub has_rollbacks: bool,
-    /// Whether recovery has to guess the leader epochs of a hole beyond the inventory.
-    pub has_guesses: bool,
+    /// Whether a damage may also be the loss of an inventory. Recovery then guesses leader epochs.
+    pub loses_inventories: bool,
 }
 
 /// A broken promise.
@@ -203,11 +203,17 @@ impl Repair {
                 Disk {
                     fault,
                     inventory: replica.inventory.end,
+                    has_lost_inventory: false,
                     high_watermark: replica.inventory.high_watermark,
                 },
             )),
-            Protocol::Current(_) => actions
-                .extend(recovery::disks(cluster, node, fault).map(|it| Action::Restart(node, it))),
+            Protocol::Current(_) => {
+                for disk in recovery::disks(cluster, node, fault) {
+                    actions.push(Action::Restart(node, disk));
+                    let without = self.without_inventory(cluster, disk);
+                    actions.extend(without.map(|it| Action::Restart(node, it)));
+                }
+            }
         };
         add(Fault::None);
         if Some(cluster.tears) != self.bounds.tears {
@@ -227,6 +233,16 @@ impl Repair {
         }
     }
 
+    /// The same disk after the loss of its inventory, if the bounds allow that.
+    fn without_inventory(&self, cluster: &Cluster, disk: Disk) -> Option<Disk> {
+        let is_damaged = !matches!(disk.fault, Fault::None | Fault::Tear(_) | Fault::TearOff(_));
+        let has_room = cluster.damages + u8::from(is_damaged) < self.bounds.damages;
+        (self.bounds.loses_inventories && has_room && disk.inventory == 0).then_some(Disk {
+            has_lost_inventory: true,
+            ..disk
+        })
+    }
+
     fn has(&self, cluster: &Cluster, violation: Violation) -> bool {
         let stall = match violation {
             Violation::Lost(loss) => return cluster.loss == Some(loss),
@@ -238,7 +254,7 @@ impl Repair {
             return false;
         }
         let is_cycle = MAX_HANDOVERS < cluster.handovers;
-        let found = progress::check(cluster, is_cycle, self.bounds.has_guesses);
+        let found = progress::check(cluster, is_cycle, self.bounds.loses_inventories);
         found == Some(stall)
             && (is_cycle || {
                 let mut actions = Vec::new();
@@ -290,11 +306,7 @@ impl Repair {
                 cluster.request(decisions, Event::Fence(node));
                 match self.protocol {
                     Protocol::Released => released::recover(cluster, decisions, node),
-                    Protocol::Current(_) => recovery::recover(
-                        &mut cluster.replicas[node],
-                        disk,
-                        self.bounds.has_guesses,
-                    ),
+                    Protocol::Current(_) => recovery::recover(&mut cluster.replicas[node], disk),
                 }
                 cluster.request(decisions, Event::Unfence(node));
             }
@@ -333,7 +345,10 @@ impl Model for Repair {
         let mut before = *state;
         match action {
             Action::Corrupt(node, offset) => before.damage(node, Fault::Corrupt(offset)),
-            Action::Restart(node, disk) => before.damage(node, disk.fault),
+            Action::Restart(node, disk) => {
+                before.damage(node, disk.fault);
+                before.damages += u8::from(disk.has_lost_inventory);
+            }
             _ => {}
         }
         let mut after = before;

@@ -19,7 +19,7 @@ pub enum Stall {
 }
 
 /// The stall that this state is, provided that it has no further step or is part of a cycle.
-pub fn check(cluster: &Cluster, is_cycle: bool, has_guesses: bool) -> Option<Stall> {
+pub fn check(cluster: &Cluster, is_cycle: bool, loses_inventories: bool) -> Option<Stall> {
     let has_converged = cluster.leader().is_some()
         && cluster.metadata.isr == Nodes::ALL
         && NODES.iter().all(|it| {
@@ -31,7 +31,7 @@ pub fn check(cluster: &Cluster, is_cycle: bool, has_guesses: bool) -> Option<Sta
     }
     let has_guess = |log: &Log| log.holes().any(|it| log.is_guess(it));
     Some(
-        if has_guesses && cluster.replicas.iter().any(|it| has_guess(&it.log)) {
+        if loses_inventories && cluster.replicas.iter().any(|it| has_guess(&it.log)) {
             Stall::Guessed
         } else if is_cycle {
             Stall::Cycle

@@ -35,20 +35,21 @@ pub fn disks(cluster: &Cluster, node: Node, fault: Fault) -> impl Iterator<Item 
         stored.clone().map(move |high_watermark| Disk {
             fault,
             inventory,
+            has_lost_inventory: false,
             high_watermark,
         })
     })
 }
 
 /// Opens a log to which the disk's fault has happened.
-pub fn recover(replica: &mut Replica, disk: Disk, has_guesses: bool) {
+pub fn recover(replica: &mut Replica, disk: Disk) {
     let marked = replica.unconfirmed_end;
     let durable_end = disk.inventory.max(marked.unwrap_or(0));
     let log = &mut replica.log;
     let has_bad_tail = log.intact_end() < log.end();
     log.truncate(log.intact_end());
-    if has_guesses {
-        log.guess_epochs(marked.map_or(disk.inventory, |it| it.min(disk.inventory)));
+    if disk.has_lost_inventory {
+        log.guess_epochs(0);
     }
     let may_be_torn = has_bad_tail || log.holes().any(|it| durable_end <= it);
     replica.unconfirmed_end = match log.end() < durable_end {

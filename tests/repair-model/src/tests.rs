@@ -11,7 +11,7 @@ const ONE_FAULT: Bounds = Bounds {
     damages: 1,
     tears: Some(0),
     has_rollbacks: false,
-    has_guesses: false,
+    loses_inventories: false,
 };
 const TWO_FAULTS: Bounds = Bounds {
     damages: 2,
@@ -35,9 +35,9 @@ const POWER_LOSSES: Bounds = Bounds {
     tears: None,
     ..TWO_RECORDS
 };
-const GUESSES: Bounds = Bounds {
-    has_guesses: true,
-    ..TWO_RECORDS
+const LOST_INVENTORY: Bounds = Bounds {
+    loses_inventories: true,
+    ..ALL_FAULTS
 };
 
 const DELETED: Violation = Violation::Lost(Loss::Deleted);
@@ -179,25 +179,23 @@ fn destroyed_record_that_may_be_committed_needs_an_operator() {
 }
 
 #[test]
-fn guessed_epoch_loses_nothing_with_one_fault() {
+fn lost_inventory_and_another_fault_cause_only_unavoidable_losses() {
     let mut allowed = UNAVOIDABLE.to_vec();
     allowed.push(Violation::Stalled(Stall::Guessed));
-    assert_finds_only(GUESSES, &allowed);
+    assert_finds_only(LOST_INVENTORY, &allowed);
 }
 
-/// Both are avoidable: a replica has to save an epoch's start before it promises a record of it.
+/// The leader commits a record after a hole whose only copy it can no longer identify. A leader
+/// that waited for an operator instead might avoid this.
 #[test]
-fn guessed_epoch_stalls_a_partition_and_loses_a_record_with_two_faults() {
+fn lost_inventory_and_two_torn_writes_lose_a_record_with_one_replica_in_sync() {
     let bounds = Bounds {
         min_isr: 1,
-        damages: 2,
-        ..GUESSES
+        damages: 1,
+        tears: Some(2),
+        ..LOST_INVENTORY
     };
-    assert_finds(
-        CURRENT,
-        bounds,
-        &[Violation::Stalled(Stall::Guessed), DELETED],
-    );
+    assert_finds(CURRENT, bounds, &[DELETED]);
 }
 
 #[test]
@@ -212,7 +210,7 @@ fn each_rule_is_needed() {
         (Omission::Certainty, TWO_FAULTS, OVERLOOKED),
         (Omission::InventoryLimit, POWER_LOSSES, STUCK),
         (Omission::EpochStart, torn, OVERLOOKED),
-        (Omission::GuessCheck, GUESSES, DELETED),
+        (Omission::GuessCheck, LOST_INVENTORY, DELETED),
         (Omission::Handover, ONE_FAULT, STUCK),
     ] {
         assert_finds(Protocol::Current(Some(rule)), bounds, &[violation]);

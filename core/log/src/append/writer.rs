@@ -155,8 +155,8 @@ impl Log {
         if let WriteStep::Listing(base) = self.writer.step {
             return self.create_segment(base, fx);
         }
-        if self.writes_below_listed_end() {
-            // The log is closing. If its last sync failed, recovery would trust these records.
+        if self.write_needs_inventory() {
+            // The log is closing, so the owner stores none.
             return self.undo_pending_writes(fx, out);
         }
         if self.directory.state != DirectoryState::There {

@@ -94,7 +94,8 @@ fn put_entry(out: &mut Vec<u8>, entry: &InventoryEntry) {
         out.put_u32(segment.aborted);
         out.put_u64(segment.aborted_checksum);
     });
-    put_list(out, entry.log.epochs.iter(), |out, (epoch, start)| {
+    let epochs: Vec<_> = entry.log.all_epochs().collect();
+    put_list(out, epochs.into_iter(), |out, (epoch, start)| {
         out.put_i32(epoch.0);
         out.put_i64(start.0);
     });
@@ -129,18 +130,24 @@ fn take_entry(rest: &mut &[u8]) -> Option<InventoryEntry> {
     let log_start = take_offset(rest)?;
     let cleaned = take_offset(rest)?;
     let _nodes = take_list(rest, |rest| rest.try_get_i32().ok())?;
+    let end = take_offset(rest)?;
+    let segments = take_list(rest, take_segment)?;
+    let mut epochs = take_list(rest, |rest| {
+        let epoch = LeaderEpoch(rest.try_get_i32().ok()?);
+        Some((epoch, take_offset(rest)?))
+    })?;
+    let durable = epochs.iter().take_while(|(_, start)| *start < end).count();
+    let later_epochs = epochs.split_off(durable);
     Some(InventoryEntry {
         topic_id,
         high_watermark,
         log_start,
         cleaned,
         log: Inventory {
-            end: take_offset(rest)?,
-            segments: take_list(rest, take_segment)?,
-            epochs: take_list(rest, |rest| {
-                let epoch = LeaderEpoch(rest.try_get_i32().ok()?);
-                Some((epoch, take_offset(rest)?))
-            })?,
+            end,
+            segments,
+            epochs,
+            later_epochs,
         },
     })
 }
@@ -187,6 +194,7 @@ mod tests {
                     aborted_checksum: 77,
                 }],
                 epochs: vec![(LeaderEpoch(2), Offset(5))],
+                later_epochs: vec![(LeaderEpoch(4), Offset(80))],
             },
         };
         InventoryFile {

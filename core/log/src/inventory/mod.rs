@@ -3,7 +3,10 @@
 //! missing, or that a batch after the recovery point was durable. `file` has the stored format.
 //!
 //! Invariants:
-//! - Durable data only: an inventory describes only flushed records.
+//! - Durable data only: an inventory's end and segments describe only flushed records.
+//! - Epoch listed before written: a replicated log writes the first batch of a leader epoch only
+//!   once every stored inventory has that epoch's start. If a crash or corruption destroys the
+//!   batch, nothing else tells which replicas have the same records.
 //! - Recorded before removed: a segment is deleted or compacted only once no stored inventory
 //!   lists it. The owner reports that with [`Pins`].
 //! - Lowered before written: an open log that has lost its end writes again only once no stored
@@ -31,6 +34,8 @@ pub struct Inventory {
     pub segments: Vec<ListedSegment>,
     /// The leader epochs that start below `end`, with their start offsets.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The epochs of the later appends. Their records may never have been written.
+    pub later_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 /// A segment that must exist.
@@ -58,7 +63,7 @@ impl ListedSegment {
     }
 }
 
-/// The segments and the end that a stored inventory may list.
+/// The segments, the end and the leader epoch that a stored inventory may list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pins {
     /// Segments from this base offset on must not be deleted.
@@ -69,6 +74,8 @@ pub struct Pins {
     end: Offset,
     /// Recovery would notice the loss of a segment that ends at or before this offset.
     listed_to: Offset,
+    /// The latest leader epoch and its start offset, if all stored inventories have the same.
+    latest_epoch: Option<(LeaderEpoch, Offset)>,
 }
 
 impl Pins {
@@ -83,6 +90,7 @@ impl Pins {
             unchanged_from: base,
             end: Offset(0),
             listed_to: base,
+            latest_epoch: None,
         }
     }
 
@@ -91,6 +99,7 @@ impl Pins {
     pub fn or_unlisted(self) -> Pins {
         Pins {
             listed_to: Offset(0),
+            latest_epoch: None,
             ..self
         }
     }
@@ -117,6 +126,7 @@ impl Pins {
             unchanged_from: self.unchanged_from.min(other.unchanged_from),
             end: self.end.max(other.end),
             listed_to: self.listed_to.min(other.listed_to),
+            latest_epoch: (self.latest_epoch).filter(|it| Some(*it) == other.latest_epoch),
         }
     }
 
@@ -139,13 +149,20 @@ impl Inventory {
             unchanged_from: base_of(self.segments.iter().find(|it| it.bytes > 0)),
             end: self.end,
             listed_to: base_of(inexact).min(self.end),
+            latest_epoch: self.all_epochs().next_back(),
         }
+    }
+
+    /// The leader epochs of the durable records and of the later appends, oldest first.
+    pub(crate) fn all_epochs(&self) -> impl DoubleEndedIterator<Item = (LeaderEpoch, Offset)> {
+        self.epochs.iter().chain(&self.later_epochs).copied()
     }
 
     /// Removes everything that a truncation to `end` may remove.
     pub fn truncate(&mut self, end: Offset) {
         self.end = self.end.min(end);
         self.epochs.retain(|(_, start)| *start < end);
+        self.later_epochs.retain(|(_, start)| *start < end);
         // A segment that starts there stays, empty. The one before it keeps its size, which may be
         // the only evidence of a hole at its end. A truncation to offset 0 removes all files.
         self.segments.retain(|it| it.base <= end && Offset(0) < end);
@@ -158,14 +175,25 @@ impl Inventory {
 impl Log {
     /// Describes the durable data, apart from segments that are about to be deleted or compacted.
     pub fn inventory(&self) -> Inventory {
-        let epochs = self.epochs.known().entries().iter();
-        let epochs = epochs.take_while(|(_, start)| *start < self.flushed);
+        let epochs = self.epochs_with_records();
+        let durable = epochs.partition_point(|(_, start)| *start < self.flushed);
         let segments = self.segments.values();
         Inventory {
             end: self.flushed,
             segments: segments.filter_map(|it| self.listed(it)).collect(),
-            epochs: epochs.copied().collect(),
+            epochs: epochs[..durable].to_vec(),
+            later_epochs: epochs[durable..].to_vec(),
         }
+    }
+
+    fn epochs_with_records(&self) -> &[(LeaderEpoch, Offset)] {
+        let all = self.epochs.known().entries();
+        &all[..all.partition_point(|(_, start)| *start < self.assigned())]
+    }
+
+    /// Sets whether other nodes have replicas. The owner must store inventories of such a log.
+    pub fn set_replicated(&mut self, is_replicated: bool) {
+        self.is_replicated = is_replicated;
     }
 
     fn listed(&self, segment: &Segment) -> Option<ListedSegment> {
@@ -233,7 +261,7 @@ impl Log {
     pub(crate) fn write_waits_for_inventory(&self) -> bool {
         let waits = match self.writer.step {
             WriteStep::Listing(_) => self.is_active_unlisted(),
-            WriteStep::Idle => self.writes_below_listed_end(),
+            WriteStep::Idle => self.write_needs_inventory(),
             _ => false,
         };
         // The owner stores nothing for a closing log.
@@ -246,8 +274,20 @@ impl Log {
         self.writer.gives_up |= self.write_waits_for_inventory();
     }
 
-    pub(crate) fn writes_below_listed_end(&self) -> bool {
-        self.flushed < self.pins.end && self.wants_write()
+    /// Whether a stored inventory would mislead recovery about the next write.
+    pub(crate) fn write_needs_inventory(&self) -> bool {
+        let is_below_listed_end = self.flushed < self.pins.end;
+        self.wants_write() && (is_below_listed_end || self.starts_unlisted_epoch())
+    }
+
+    fn starts_unlisted_epoch(&self) -> bool {
+        // Without peers, recovery keeps no hole beyond the inventory's end.
+        if !self.is_replicated {
+            return false;
+        }
+        let latest = self.epochs_with_records().last().copied();
+        let is_unwritten = latest.is_some_and(|(_, start)| self.written <= start);
+        is_unwritten && latest != self.pins.latest_epoch
     }
 
     /// Whether the loss of a segment that is sealed now could pass for compaction, or for the local

@@ -19,7 +19,7 @@ const SEGMENT_FILES: [&str; 4] = ["log", "index", "timeindex", "txnindex"];
 impl Opening {
     /// Called when the scan is complete. Truncates and removes data that is not part of the log.
     pub(crate) fn complete(&mut self, fx: &mut impl Emit) {
-        if self.begin_marking(fx) || self.begin_set_aside(fx) {
+        if self.begin_marking(fx) || self.save_first_snapshot(fx) || self.begin_set_aside(fx) {
             return;
         }
         let mut ops = Vec::new();
@@ -45,7 +45,11 @@ impl Opening {
         }
         ops.extend(self.wrong_aborted());
         let beyond_end = self.log.snapshots.split_off(&(end.0 + 1));
-        for offset in beyond_end.iter().chain(&self.corrupt_snapshots) {
+        let unusable = self
+            .corrupt_snapshots
+            .iter()
+            .chain(&self.incomplete_snapshots);
+        for offset in beyond_end.iter().chain(unusable) {
             ops.push(self.removal(*offset, "snapshot"));
         }
         if self.state_from > end && end > Offset(0) {
@@ -67,15 +71,33 @@ impl Opening {
         }
     }
 
-    /// Starts writing the marker of an unconfirmed end, unless it exists. Returns whether it did.
+    /// Starts writing a marker that must exist before the log opens. Returns whether it did.
     fn begin_marking(&mut self, fx: &mut impl Emit) -> bool {
-        let Some(Offset(end)) = self.log.doubts.durable_end else {
+        let marker = if let Some(Offset(end)) = self.log.doubts.durable_end
+            && self.found.insert(FileName::Unconfirmed(end), 0).is_none()
+        {
+            name(end, UNCONFIRMED)
+        } else if let Some(Offset(from)) = self.log.guessed_from()
+            && self.found.insert(FileName::Guessed(from), 0).is_none()
+        {
+            // The next inventory will list the guesses as if they were known.
+            name(from, GUESSED)
+        } else {
             return false;
         };
-        if self.found.insert(FileName::Unconfirmed(end), 0).is_some() {
+        self.stage = OpeningStage::Marking(self.rewrite(marker, Vec::new(), fx));
+        true
+    }
+
+    /// Starts saving the producers of deleted segments, if only a snapshot that is about to be
+    /// removed has them. Returns whether it did.
+    fn save_first_snapshot(&mut self, fx: &mut impl Emit) -> bool {
+        let Some((Offset(base), bytes)) = self.first_snapshot.take() else {
             return false;
-        }
-        self.stage = OpeningStage::Marking(self.rewrite(name(end, UNCONFIRMED), Vec::new(), fx));
+        };
+        self.log.snapshots.insert(base);
+        self.corrupt_snapshots.retain(|it| *it != base);
+        self.stage = OpeningStage::Marking(self.rewrite(name(base, "snapshot"), bytes, fx));
         true
     }
 
@@ -290,6 +312,7 @@ impl Opening {
     fn adopt_doubts(&mut self, log_start: Offset) {
         // Until an inventory has the corrected epochs, each recovery has to correct them again.
         let repeats_replay = self.has_corrected_guess();
+        let guessed_from = self.log.guessed_from();
         let doubts = &mut self.log.doubts;
         let is_recorded = self.peers.is_some_and(|it| it.has_recorded_start);
         if is_recorded && log_start < self.log.start {
@@ -302,7 +325,9 @@ impl Opening {
                 }
                 _ if repeats_replay => {}
                 FileName::Unreplayed(from) => doubts.stale_markers.push(name(from, UNREPLAYED)),
-                FileName::Guessed(from) => doubts.stale_markers.push(name(from, GUESSED)),
+                FileName::Guessed(from) if guessed_from != Some(Offset(from)) => {
+                    doubts.stale_markers.push(name(from, GUESSED));
+                }
                 _ => {}
             }
         }

@@ -305,10 +305,32 @@ impl Opening {
         }
     }
 
-    /// After a marker, the inventory may have epochs that an earlier recovery has guessed.
+    /// The offset below which the inventory's leader epochs need no batch to confirm them.
     pub(super) fn epochs_certain_to(&self) -> Offset {
-        let marked = self.marked_end.into_iter().chain(self.marked_guess);
-        marked.fold(self.epochs_known_to(), Offset::min)
+        self.before_guesses(self.epochs_known_to())
+    }
+
+    /// After a marker, the inventory may have epochs that an earlier recovery has guessed.
+    fn before_guesses(&self, offset: Offset) -> Offset {
+        self.marked_guess.map_or(offset, |it| it.min(offset))
+    }
+
+    /// Takes the leader epochs of a hole from the inventory, if that lists the `epoch` of the batch
+    /// after it. An epoch has one history, so the earlier entries then describe this log too.
+    pub(super) fn take_listed_epochs(&mut self, hole: Range<Offset>, epoch: LeaderEpoch) {
+        let listed = (self.inventory.all_epochs()).rfind(|(_, start)| *start <= hole.end);
+        if listed.is_none_or(|(listed, _)| listed != epoch) {
+            return;
+        }
+        for &(epoch, start) in &self.inventory.later_epochs {
+            if hole.contains(&start) {
+                self.log.epochs.found(epoch, start);
+            }
+        }
+        let certain_to = self.before_guesses(hole.end);
+        if let Some(unreplayed) = &mut self.log.doubts.unreplayed {
+            unreplayed.epochs_known_to = unreplayed.epochs_known_to.max(certain_to);
+        }
     }
 
     /// Each run of a single-node quorum makes the log durable before it starts its epoch. The run

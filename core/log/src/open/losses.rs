@@ -168,11 +168,8 @@ impl Opening {
         let first = floor.or(self.bases().next());
         self.validate_from(first.unwrap_or(0));
         // No replay can improve the snapshot at the first segment, even if it follows the hole.
-        let incomplete = self
-            .log
-            .snapshots
-            .split_off(&(from.max(first.unwrap_or(0)) + 1));
-        self.corrupt_snapshots.extend(incomplete);
+        let last_complete = from.max(first.unwrap_or(0));
+        self.incomplete_snapshots = self.log.snapshots.split_off(&(last_complete + 1));
     }
 
     /// Rebuilds the transaction indexes that lack entries. Otherwise `read_committed` consumers

@@ -27,7 +27,7 @@ mod set_aside;
 mod small_files;
 mod unreadable;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_machine::{
     DirEntry, DiskOp, DiskOutput, Emit, Fault, File, Kind, LeaderEpoch, Name, Offset, sometimes,
@@ -73,7 +73,7 @@ pub(crate) enum OpeningStage {
     TailOpening(File),
     TailFirst(File),
     Scanning(Box<SegmentScan>),
-    /// Writing the marker of an unconfirmed end.
+    /// Writing a marker or a snapshot, which must be durable before anything is removed.
     Marking(Box<Rewrite>),
     SettingAside(Box<SetAside>),
     /// Waiting for this many truncations, removals and writes, after which the directories are
@@ -138,6 +138,10 @@ pub(crate) struct Opening {
     snapshots: Vec<i64>,
     /// These are removed only after the scan. If that fails too, the disk may still recover.
     corrupt_snapshots: Vec<i64>,
+    /// These lack the batches of a hole that was skipped, and are removed too.
+    incomplete_snapshots: BTreeSet<i64>,
+    /// A snapshot for the first segment, with the producers that only an incomplete one has.
+    first_snapshot: Option<(Offset, Vec<u8>)>,
     later_snapshot: LaterSnapshot,
     /// The base offset of the first segment to validate.
     pub(crate) first: i64,
@@ -203,6 +207,8 @@ impl Opening {
             times: VecDeque::new(),
             snapshots: Vec::new(),
             corrupt_snapshots: Vec::new(),
+            incomplete_snapshots: BTreeSet::new(),
+            first_snapshot: None,
             later_snapshot: LaterSnapshot::None,
             first: 0,
             state_from: Offset(0),

@@ -11,7 +11,9 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Mode, Offset, Spend, sometimes};
+use ottla_machine::{
+    DiskOp, DiskOutput, Emit, Fault, File, LeaderEpoch, Level, Mode, Offset, Spend, sometimes,
+};
 use ottla_record::Header;
 
 use crate::disk::file_names::{FileName, name};
@@ -280,7 +282,11 @@ impl Opening {
         if scanning.validated && self.end.0 < header.next_offset() {
             return Some(Stop::Truncate);
         }
-        self.skip_trailing_holes(scanning);
+        if let Some(trailing) = scanning.trailing {
+            self.skip_trailing_holes(scanning);
+            let hole = trailing.from..Offset(header.base_offset);
+            self.take_listed_epochs(hole, LeaderEpoch(header.partition_leader_epoch));
+        }
         let bytes = slice.slice_ref(intact.batch.bytes());
         self.queue_rewrite(scanning, intact.position, header, &bytes);
         self.take_batch(scanning, header, bytes, out);

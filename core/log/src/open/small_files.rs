@@ -271,7 +271,8 @@ impl Opening {
         let validated = self.first;
         let base = self.bases().next().unwrap_or(0).min(validated);
         let older = self.log.snapshots.range(..base);
-        let newer = self.log.snapshots.range(validated + 1..).rev();
+        let newer = self.log.snapshots.range(validated + 1..);
+        let newer = newer.chain(&self.incomplete_snapshots).rev();
         let newer = newer.filter(|_| base > 0);
         let fit = self.log.snapshots.range(base..=validated);
         older.chain(newer).chain(fit).copied().collect()
@@ -298,6 +299,9 @@ impl Opening {
             let first = self.bases().next();
             self.state_from = Offset(first.unwrap_or(0));
             producers.retain_below(self.state_from);
+            if self.incomplete_snapshots.contains(&offset.0) {
+                self.first_snapshot = Some((self.state_from, producers.to_bytes()));
+            }
         }
         self.log.producers = producers;
         if self.may_miss_marker() {

@@ -1,9 +1,10 @@
-//! When `leader-epoch-checkpoint` is written, and how recovery finds the epochs that it lacks.
+//! When `leader-epoch-checkpoint` and the inventory get an epoch, and how recovery finds the others.
 
 use ottla_log::{LogConfig, LogEvent, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset};
 
 use crate::harness::{World, plain};
+use crate::history::{Checkpoints, crashed, named, stored};
 
 const FILE: &str = "t-0/leader-epoch-checkpoint";
 
@@ -88,4 +89,104 @@ fn roll_waits_for_the_epochs_that_only_the_inventory_has() {
     assert_eq!(world.log.flushed(), Offset(3));
     let saved = world.disk.bytes(FILE).expect("written before the roll");
     assert_eq!(&saved[..], b"0\n2\n3 0\n5 1\n");
+}
+
+fn replicated() -> World {
+    let mut world = World::new(LogConfig::default());
+    world.log.set_replicated(true);
+    world
+}
+
+/// Appends a record of each epoch. The owner stores an inventory only when the log waits for one.
+fn append_listed(world: &mut World, epochs: &[i32]) -> Checkpoints {
+    let mut checkpoints = crashed(World::new(LogConfig::default())).2;
+    for epoch in epochs {
+        world
+            .append(plain(1, 9, 999_000), *epoch)
+            .expect("appended");
+        world.run();
+        if world.log.awaits_inventory() {
+            let inventory = world.log.inventory();
+            world.log.unpin(inventory.pins(), &mut world.fx);
+            checkpoints.inventory = Some(inventory);
+            world.run();
+        }
+        assert_eq!(world.log.written(), world.log.assigned());
+    }
+    checkpoints
+}
+
+#[test]
+fn replicated_log_waits_for_the_inventory_only_at_the_first_batch_of_an_epoch() {
+    let mut world = replicated();
+    append_listed(&mut world, &[3]);
+    for (epoch, written) in [(3, 2), (5, 2)] {
+        world.append(plain(1, 9, 999_000), epoch).expect("appended");
+        world.run();
+        assert_eq!(world.log.written(), Offset(written));
+    }
+    // The inventory is being saved, so a crash may find either version.
+    world.log.pin(world.log.inventory().pins());
+    assert!(world.log.awaits_inventory());
+    world.stop();
+    assert!(world.events.contains(&LogEvent::Undone { from: Offset(2) }));
+}
+
+#[test]
+fn epoch_whose_start_has_moved_is_listed_again() {
+    let mut world = replicated();
+    for epoch in [3, 5] {
+        world.append(plain(1, 9, 999_000), epoch).expect("appended");
+    }
+    let outdated = world.log.inventory();
+    world.log.on_inventory_rejected();
+    world.run();
+    world.log.unpin(outdated.pins(), &mut world.fx);
+    world.append(plain(1, 9, 999_000), 5).expect("appended");
+    world.run();
+    assert_eq!(world.log.written(), Offset(0));
+}
+
+#[test]
+fn recovery_knows_the_epochs_of_every_hole_beyond_the_inventory() {
+    let epochs = [1, 1, 3, 4, 4, 4];
+    let mut world = replicated();
+    let mut checkpoints = append_listed(&mut world, &epochs);
+    // All these epochs may be listed before anything is flushed.
+    let inventory = checkpoints.inventory.as_mut().expect("it is stored");
+    inventory
+        .later_epochs
+        .splice(0..0, inventory.epochs.drain(..));
+    inventory.end = Offset(0);
+    inventory.segments.clear();
+    let intact = world.disk.killed();
+    let batches = stored(&intact);
+    for (from, to) in (0..5).flat_map(|from| (from + 1..6).map(move |to| (from, to))) {
+        let mut disk = intact.clone();
+        batches[from..to]
+            .iter()
+            .for_each(|it| it.corrupt(&mut disk));
+        let mut world = checkpoints.open(disk, 2);
+        for _ in 0..2 {
+            assert_eq!(world.holes(), [(from as i64, to as i64)]);
+            assert_eq!(world.begin_first_fill(false).anchor_offset(), None);
+            assert_eq!(named(&world.disk, "guessed"), []);
+            let found = [0, 1, 2, 3, 4, 5].map(|it| world.log.epoch_at(Offset(it)).0);
+            assert_eq!(found, epochs);
+            world = checkpoints.restart(world);
+        }
+    }
+}
+
+#[test]
+fn inventory_of_another_history_does_not_decide_the_epochs_of_a_hole() {
+    let checkpoints = append_listed(&mut replicated(), &[1, 2]);
+    let mut world = replicated();
+    append_listed(&mut world, &[1, 3, 3]);
+    let mut disk = world.disk.killed();
+    stored(&disk)[1].corrupt(&mut disk);
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(world.log.epoch_at(Offset(1)), LeaderEpoch(1));
+    let anchor = world.begin_first_fill(false).anchor_offset();
+    assert_eq!(anchor, Some(Offset(2)));
 }

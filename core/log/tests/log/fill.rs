@@ -317,9 +317,6 @@ fn reopening_keeps_certain_epochs_certain_and_guessed_ones_guessed() {
     for is_guess in [false, true] {
         let forget = |it: &mut Checkpoints| _ = it.inventory.take_if(|_| is_guess);
         let (mut world, _) = with_hole(&[0, 1, 1, 3, 3, 3], forget);
-        // The marker of an unconfirmed end would keep the guess too.
-        world.log.confirm_end();
-        world.run();
         let with_inventory = crashed(World::new(LogConfig::default())).2;
         for _ in 0..3 {
             let anchor = world.begin_first_fill(false).anchor_offset();

@@ -429,6 +429,27 @@ fn producers_survive_the_deletion_of_a_skipped_hole() {
 }
 
 #[test]
+fn producers_of_deleted_segments_survive_without_a_snapshot_at_the_first_segment() {
+    let (mut world, checkpoints) = with_skipped_marker(true);
+    world.append(plain(1, 9, 999_000), 0).expect("appended");
+    world.log.request_roll();
+    world.run();
+    delete_below(&mut world, 5);
+    let checkpoints = checkpoints.updated(&world);
+    let mut disk = world.disk.killed();
+    drop_file(&mut disk, &path(5, "snapshot"));
+    assert_eq!(named(&disk, "unreplayed"), [2]);
+    crash_at_each_step(
+        |seed| checkpoints.begin(disk.clone(), seed),
+        |disk| {
+            let mut world = checkpoints.open(disk, 2);
+            let retry = world.append(idempotent(9, 0, 0, 1), 0).expect("known");
+            assert!(retry.duplicate);
+        },
+    );
+}
+
+#[test]
 fn corrupt_marker_below_the_log_start_does_not_hold_back_the_next_transaction() {
     for (log_start, first_unstable) in [(3, 3), (4, 5)] {
         let mut world = World::new(LogConfig::default());

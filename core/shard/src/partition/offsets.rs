@@ -64,8 +64,8 @@ impl Partition {
         dirs[self.dir].checkpoints.entry(&self.key(), self.id)
     }
 
-    /// Whether the log waits for an inventory without its lost end, with the segment that it seals,
-    /// or without the segments that it deletes or compacts.
+    /// Whether the log waits for an inventory without its lost end, with the epoch that it starts or
+    /// the segment that it seals, or without the segments that it deletes or compacts.
     pub fn awaits_inventory(&self) -> bool {
         self.replica().is_some_and(|it| it.log().awaits_inventory())
     }

@@ -207,9 +207,11 @@ impl Shard {
             (self.partitions).abort_copies(now, slot, &mut self.timers, fx);
         }
         let partition = &mut self.partitions[slot];
+        let is_replicated = partition.is_replicated();
         let Some(replica) = partition.replica_mut() else {
             return; // it has no log yet
         };
+        replica.log_mut().set_replicated(is_replicated);
         if let Some(dirty) = replica.log_mut().settle(now, fx, &mut self.log_events) {
             partition.unflushed.dirty(dirty);
         }

@@ -136,7 +136,7 @@ fn final_gap_in_a_directory_from_kafka_is_kept() {
     let mut world = follower("cleanup.policy", "compact");
     replicate(&mut world, &[0, 4]);
     let (mut disk, cluster) = end(world, false);
-    assert!(disk.bytes(FILE).is_none());
+    disk.media.unlink(FILE).expect("an inventory");
     disk.put("", "replication-offset-checkpoint", b"0\n1\nt 0 0\n");
     assert_eq!(log_end(&start(disk, cluster, false)), 5);
 }
@@ -145,8 +145,8 @@ fn final_gap_in_a_directory_from_kafka_is_kept() {
 fn final_gap_in_a_directory_without_checkpoints_is_kept() {
     let mut world = follower("cleanup.policy", "compact");
     replicate(&mut world, &[0, 4]);
-    let (disk, cluster) = end(world, false);
-    assert!(disk.bytes(FILE).is_none());
+    let (mut disk, cluster) = end(world, false);
+    disk.media.unlink(FILE).expect("an inventory");
     assert_eq!(log_end(&start(disk, cluster, false)), 5);
 }
 
@@ -296,4 +296,17 @@ fn truncation_into_a_hole_of_a_compacted_log_leaves_the_end_in_doubt() {
     world.run();
     assert_eq!(log_end(&world), 1);
     assert!(unconfirmed_end(&world).is_some());
+}
+
+#[test]
+fn follower_knows_the_epoch_of_a_corrupt_first_batch_right_after_a_crash() {
+    let mut world = follower("cleanup.policy", "delete");
+    replicate(&mut world, &[0, 1]);
+    let world = crash(world, |it| it[65] ^= 1);
+    assert_eq!(world.holes(), [(0, 1)]);
+    let names = world.disk.names("t-0");
+    assert!(
+        !names.iter().any(|it| it.ends_with(".guessed")),
+        "{names:?}"
+    );
 }
