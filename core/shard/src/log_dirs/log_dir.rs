@@ -356,7 +356,7 @@ impl LogDirs {
         self.request_save(SaveScope::All);
     }
 
-    /// Requests a save in the next settle.
+    /// Requests a save. It covers the offsets that are recorded, but not always those that are queued.
     pub fn request_save(&mut self, scope: SaveScope) {
         self.due_save = self.due_save.max(Some(scope));
     }

@@ -24,6 +24,8 @@ pub(crate) struct Checkpointer {
     deletions: BTreeSet<u32>,
     /// Slots whose logs wait for a new inventory.
     pinned: BTreeSet<u32>,
+    /// The number of queued changes that the due save has yet to collect.
+    uncollected: Option<usize>,
 }
 
 /// The state of a log directory's save after one of its operations.
@@ -117,10 +119,10 @@ impl Checkpointer {
         }
     }
 
-    /// Collects one slice of changed offsets for a due checkpoint. Returns whether all are
-    /// collected, so that [`Checkpointer::save_all`] can follow.
+    /// Collects one slice of the offsets that had changed when a save became due. Returns whether
+    /// all are collected, so that [`Checkpointer::save_all`] can follow.
     pub fn collect_some(
-        &self,
+        &mut self,
         partitions: &mut Partitions,
         dirs: &mut LogDirs,
         metadata: &MetadataCache,
@@ -129,16 +131,18 @@ impl Checkpointer {
         if dirs.due_save().is_none() {
             return false;
         }
-        for _ in 0..limits::SLICE.of(fx.switch()) {
-            let Some(slot) = partitions.take_changed_offsets() else {
-                break;
-            };
+        // Later changes wait for the next save, because a busy shard never runs out of them.
+        let uncollected = self.uncollected.unwrap_or(partitions.offset_changes());
+        let slice = uncollected.min(limits::SLICE.of(fx.switch()));
+        for _ in 0..slice {
+            let slot = (partitions.take_changed_offsets()).expect("only this loop takes changes");
             fx.spend(Spend::Partitions, 1);
             if let Some(partition) = partitions.get_mut(slot) {
                 partition.record_offsets(dirs, fx);
             }
         }
-        if partitions.has_changed_offsets() {
+        self.uncollected = Some(uncollected - slice).filter(|it| *it > 0);
+        if self.uncollected.is_some() {
             return false;
         }
         // The records in an image are committed, and therefore durable.

@@ -231,6 +231,11 @@ impl Partitions {
         !self.offsets_changed.is_empty()
     }
 
+    /// The length of the queue for the next checkpoint.
+    pub fn offset_changes(&self) -> usize {
+        self.offsets_changed.len()
+    }
+
     pub fn take_changed_offsets(&mut self) -> Option<u32> {
         self.offsets_changed.pop_front()
     }

@@ -155,7 +155,7 @@ impl Shard {
                     sometimes!(fx, "a replica's settings changed");
                     if partition.settings.log.tiered != was_tiered {
                         // A tiered log takes its start offset from the checkpoint alone.
-                        self.partitions.mark_offsets_changed(slot);
+                        partition.record_offsets(&mut self.dirs, fx);
                         self.dirs.request_checkpoint();
                         self.retry_parked(now, slot, |wait| wait == Wait::Remote, fx);
                     }

@@ -96,7 +96,7 @@ impl Shard {
     }
 
     pub(super) fn checkpoint_some(&mut self, now: Now, fx: &mut ShardEffects) {
-        let (checkpointer, dirs) = (&self.checkpointer, &mut self.dirs);
+        let (checkpointer, dirs) = (&mut self.checkpointer, &mut self.dirs);
         if checkpointer.collect_some(&mut self.partitions, dirs, &self.metadata, fx) {
             let stopping = self.stage == ShardStage::Stopping;
             checkpointer.save_all(

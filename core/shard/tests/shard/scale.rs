@@ -1,10 +1,13 @@
 //! With a thousand partitions, a settle visits only those that have changed.
 
+use std::collections::BTreeSet;
+
+use ottla_log::inventory::FILE;
 use ottla_machine::limits;
 use ottla_media::Media;
 
 use crate::cluster::Cluster;
-use crate::world::{Setting, World, recovery_points};
+use crate::world::{Setting, World, at, recovery_points};
 
 const PARTITIONS: i32 = 1000;
 
@@ -106,4 +109,25 @@ fn background_opening_is_delayed_after_a_clean_shutdown() {
     world.pass(1000);
     assert_eq!(open(&world), 50);
     assert_eq!(world.all(1, 49), [(0, "one of many 49".to_owned())]);
+}
+
+#[test]
+fn inventory_is_saved_although_offsets_change_faster_than_they_are_collected() {
+    let busy = 3 * limits::STEP_PARTITIONS as i32 / 8;
+    let mut cluster = Cluster::new();
+    cluster.topic("many", 1, busy);
+    let mut world = World::over(Media::new(1 << 30), cluster, Setting::default());
+    world.every = 500;
+    let mut world = world.up();
+    let mut versions = BTreeSet::new();
+    for round in 0..60 {
+        for index in 0..busy {
+            world.produce(1, index, -1, &format!("{round} of {index}"));
+        }
+        while world.happen() {}
+        world.now = at(world.now.wall.0 + 100);
+        world.settle();
+        versions.extend(world.disk.bytes(FILE));
+    }
+    assert!(versions.len() > 2, "{} versions", versions.len());
 }
