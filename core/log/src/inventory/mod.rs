@@ -286,7 +286,10 @@ impl Log {
             return false;
         }
         let latest = self.epochs_with_records().last().copied();
-        let is_unwritten = latest.is_some_and(|(_, start)| self.written <= start);
+        // The first batch of an empty log may start below its end.
+        let queued = self.queue.batches.front().map(|it| it.header.base_offset);
+        let unwritten = queued.map_or(self.written, |it| self.written.min(Offset(it)));
+        let is_unwritten = latest.is_some_and(|(_, start)| unwritten <= start);
         is_unwritten && latest != self.pins.latest_epoch
     }
 

@@ -92,9 +92,16 @@ impl Opening {
     /// Starts saving the producers of deleted segments, if only a snapshot that is about to be
     /// removed has them. Returns whether it did.
     fn save_first_snapshot(&mut self, fx: &mut impl Emit) -> bool {
-        let Some((Offset(base), bytes)) = self.first_snapshot.take() else {
+        let Some((source, bytes)) = self.first_snapshot.take() else {
             return false;
         };
+        let end = self.log_end();
+        let loses_source = end < source || self.incomplete_snapshots.contains(&source.0);
+        let keeps_producers = self.state_from <= end && !self.must_restart_empty(end);
+        if !(loses_source && keeps_producers) {
+            return false;
+        }
+        let Offset(base) = self.state_from;
         self.log.snapshots.insert(base);
         self.corrupt_snapshots.retain(|it| *it != base);
         self.stage = OpeningStage::Marking(self.rewrite(name(base, "snapshot"), bytes, fx));

@@ -140,7 +140,7 @@ pub(crate) struct Opening {
     corrupt_snapshots: Vec<i64>,
     /// These lack the batches of a hole that was skipped, and are removed too.
     incomplete_snapshots: BTreeSet<i64>,
-    /// A snapshot for the first segment, with the producers that only an incomplete one has.
+    /// A later snapshot's offset, and the snapshot for the first segment that was derived from it.
     first_snapshot: Option<(Offset, Vec<u8>)>,
     later_snapshot: LaterSnapshot,
     /// The base offset of the first segment to validate.

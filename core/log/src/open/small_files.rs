@@ -299,9 +299,7 @@ impl Opening {
             let first = self.bases().next();
             self.state_from = Offset(first.unwrap_or(0));
             producers.retain_below(self.state_from);
-            if self.incomplete_snapshots.contains(&offset.0) {
-                self.first_snapshot = Some((self.state_from, producers.to_bytes()));
-            }
+            self.first_snapshot = Some((offset, producers.to_bytes()));
         }
         self.log.producers = producers;
         if self.may_miss_marker() {

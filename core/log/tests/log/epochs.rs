@@ -3,7 +3,7 @@
 use ottla_log::{LogConfig, LogEvent, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset};
 
-use crate::harness::{World, plain};
+use crate::harness::{World, plain, put};
 use crate::history::{Checkpoints, crashed, named, stored};
 
 const FILE: &str = "t-0/leader-epoch-checkpoint";
@@ -116,6 +116,16 @@ fn append_listed(world: &mut World, epochs: &[i32]) -> Checkpoints {
     checkpoints
 }
 
+/// Changes the inventory to one that was saved before any of its epochs had a flushed record.
+fn list_before_any_flush(checkpoints: &mut Checkpoints) {
+    let inventory = checkpoints.inventory.as_mut().expect("it is stored");
+    inventory
+        .later_epochs
+        .splice(0..0, inventory.epochs.drain(..));
+    inventory.end = Offset(0);
+    inventory.segments.clear();
+}
+
 #[test]
 fn replicated_log_waits_for_the_inventory_only_at_the_first_batch_of_an_epoch() {
     let mut world = replicated();
@@ -152,13 +162,7 @@ fn recovery_knows_the_epochs_of_every_hole_beyond_the_inventory() {
     let epochs = [1, 1, 3, 4, 4, 4];
     let mut world = replicated();
     let mut checkpoints = append_listed(&mut world, &epochs);
-    // All these epochs may be listed before anything is flushed.
-    let inventory = checkpoints.inventory.as_mut().expect("it is stored");
-    inventory
-        .later_epochs
-        .splice(0..0, inventory.epochs.drain(..));
-    inventory.end = Offset(0);
-    inventory.segments.clear();
+    list_before_any_flush(&mut checkpoints);
     let intact = world.disk.killed();
     let batches = stored(&intact);
     for (from, to) in (0..5).flat_map(|from| (from + 1..6).map(move |to| (from, to))) {
@@ -176,6 +180,22 @@ fn recovery_knows_the_epochs_of_every_hole_beyond_the_inventory() {
             world = checkpoints.restart(world);
         }
     }
+}
+
+#[test]
+fn outdated_checkpoint_of_a_compacted_log_does_not_decide_the_epochs_of_a_hole() {
+    let mut world = replicated();
+    let mut checkpoints = append_listed(&mut world, &[1, 1, 1, 5]);
+    checkpoints.config.compact = true;
+    list_before_any_flush(&mut checkpoints);
+    let mut disk = world.disk.killed();
+    put(&mut disk, FILE, b"0\n2\n1 0\n3 2\n");
+    for batch in &stored(&disk)[1..3] {
+        batch.corrupt(&mut disk);
+    }
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(world.holes(), [(1, 3)]);
+    assert_eq!(world.log.epoch_at(Offset(2)), LeaderEpoch(1));
 }
 
 #[test]

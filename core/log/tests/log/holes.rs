@@ -450,6 +450,27 @@ fn producers_of_deleted_segments_survive_without_a_snapshot_at_the_first_segment
 }
 
 #[test]
+fn producers_of_deleted_segments_survive_a_truncation_below_their_only_snapshot() {
+    let mut world = World::new(LogConfig::default());
+    world.append(idempotent(9, 0, 0, 1), 0).expect("appended");
+    for _ in 0..3 {
+        world.log.request_roll();
+        world.run();
+        for _ in 0..2 {
+            world.append(plain(1, 9, 999_000), 0).expect("appended");
+        }
+        world.run();
+    }
+    delete_below(&mut world, 3);
+    let (mut disk, _, checkpoints) = crashed(world);
+    drop_file(&mut disk, &path(3, "snapshot"));
+    let world = checkpoints.begin_truncated(disk, 4).until_open();
+    let mut world = checkpoints.updated(&world).open(world.disk.killed(), 2);
+    let retry = world.append(idempotent(9, 0, 0, 1), 0).expect("known");
+    assert!(retry.duplicate);
+}
+
+#[test]
 fn corrupt_marker_below_the_log_start_does_not_hold_back_the_next_transaction() {
     for (log_start, first_unstable) in [(3, 3), (4, 5)] {
         let mut world = World::new(LogConfig::default());
