@@ -15,7 +15,6 @@ use crate::log_dirs::log_dir::{LogDir, LogDirs};
 impl Partition {
     /// Puts the replica's current offsets into its log directory's checkpoints.
     pub fn record_offsets(&mut self, dirs: &mut LogDirs, fx: &ShardEffects) {
-        self.offsets_changed = false;
         // A truncation has already recorded the offsets that the log will have. A log that was
         // stopped while it opened or reopened has none.
         let reopens = self.truncation.is_some() || self.before_reopening.is_some();

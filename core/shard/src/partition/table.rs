@@ -237,7 +237,11 @@ impl Partitions {
     }
 
     pub fn take_changed_offsets(&mut self) -> Option<u32> {
-        self.offsets_changed.pop_front()
+        let slot = self.offsets_changed.pop_front()?;
+        if let Some(partition) = self.get_mut(slot) {
+            partition.offsets_changed = false;
+        }
+        Some(slot)
     }
 
     /// Counts an append, and queues its partition to settle.
