@@ -649,14 +649,17 @@ impl Producers {
         Offset(ends.max().unwrap_or(0))
     }
 
-    /// Removes the producers that have batches at or after `first`. Replaying those restores them.
-    pub(crate) fn retain_below(&mut self, first: Offset) {
-        let is_below = |producer: &Producer| {
-            let newest = producer.batches.last();
-            newest.is_none_or(|batch| batch.last_offset < first.0)
-        };
-        self.by_id.retain(|_, producer| is_below(producer));
-        self.open.retain(|(_, id)| self.by_id.contains_key(id));
+    /// Removes the batches from `first` on from a parsed snapshot, and the producers that have no
+    /// others. A replay restores those that the log still has.
+    pub(crate) fn retain_below(&mut self, Offset(first): Offset) {
+        self.by_id.retain(|_, producer| {
+            let oldest = producer.batches.first();
+            let is_known = oldest.is_none_or(|batch| batch.last_offset < first);
+            producer.batches.retain(|batch| batch.last_offset < first);
+            producer.transaction.take_if(|start| first <= *start);
+            is_known
+        });
+        (self.open).retain(|(start, id)| *start < first && self.by_id.contains_key(id));
     }
 
     pub(crate) fn check(&self) {

@@ -322,10 +322,6 @@ impl Opening {
         if listed.is_none_or(|(listed, _)| listed != epoch) {
             return;
         }
-        if self.inventory.end < hole.end {
-            // A compacted log has kept the entries of its checkpoint, which may be outdated.
-            (self.log.epochs).truncate_end(hole.start.max(self.inventory.end));
-        }
         for &(epoch, start) in &self.inventory.later_epochs {
             if hole.contains(&start) {
                 self.log.epochs.found(epoch, start);

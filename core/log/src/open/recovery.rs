@@ -57,10 +57,11 @@ impl Opening {
         self.indexed_aborts = indexed.collect();
         if self.recovers() {
             // The files may describe records that were lost, so rebuild the validated part from its
-            // batches. A compacted log keeps its epochs, because Kafka's cleaner may have removed
-            // an epoch's first batch.
+            // batches.
             let first = Offset(self.first);
-            if !self.log.config.compact {
+            // Kafka's cleaner may have removed an epoch's first batch, but not beyond an inventory.
+            let is_listed = self.inventory.all_epochs().next().is_some();
+            if is_listed || !self.log.config.compact {
                 let known_to = self.epochs_known_to();
                 self.log.epochs.truncate_end(first.max(known_to));
             }

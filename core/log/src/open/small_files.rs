@@ -279,7 +279,7 @@ impl Opening {
     }
 
     /// Installs the producer state from the snapshot at `offset`. If that is past the first
-    /// validated segment's base, retains only the producers that have no batches left in the log.
+    /// validated segment's base, retains only what it says about deleted batches.
     pub(super) fn adopt_producers(
         &mut self,
         mut producers: Producers,

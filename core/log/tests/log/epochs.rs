@@ -199,6 +199,19 @@ fn outdated_checkpoint_of_a_compacted_log_does_not_decide_the_epochs_of_a_hole()
 }
 
 #[test]
+fn outdated_epoch_that_starts_inside_a_batch_of_a_compacted_log_is_removed() {
+    let mut world = replicated();
+    let mut checkpoints = append_listed(&mut world, &[1, 2]);
+    checkpoints.config.compact = true;
+    world.append(plain(4, 9, 999_000), 2).expect("appended");
+    world.run();
+    let mut disk = world.disk.killed();
+    put(&mut disk, FILE, b"0\n2\n1 0\n3 4\n");
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(world.log.epoch_at(Offset(5)), LeaderEpoch(2));
+}
+
+#[test]
 fn inventory_of_another_history_does_not_decide_the_epochs_of_a_hole() {
     let checkpoints = append_listed(&mut replicated(), &[1, 2]);
     let mut world = replicated();

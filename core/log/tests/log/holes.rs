@@ -453,11 +453,11 @@ fn producers_of_deleted_segments_survive_without_a_snapshot_at_the_first_segment
 fn producers_of_deleted_segments_survive_a_truncation_below_their_only_snapshot() {
     let mut world = World::new(LogConfig::default());
     world.append(idempotent(9, 0, 0, 1), 0).expect("appended");
-    for _ in 0..3 {
+    for sequence in 1..4 {
         world.log.request_roll();
         world.run();
-        for _ in 0..2 {
-            world.append(plain(1, 9, 999_000), 0).expect("appended");
+        for batch in [plain(1, 9, 999_000), idempotent(9, 0, sequence, 1)] {
+            world.append(batch, 0).expect("appended");
         }
         world.run();
     }
@@ -466,8 +466,11 @@ fn producers_of_deleted_segments_survive_a_truncation_below_their_only_snapshot(
     drop_file(&mut disk, &path(3, "snapshot"));
     let world = checkpoints.begin_truncated(disk, 4).until_open();
     let mut world = checkpoints.updated(&world).open(world.disk.killed(), 2);
-    let retry = world.append(idempotent(9, 0, 0, 1), 0).expect("known");
-    assert!(retry.duplicate);
+    // The batch with sequence 1 was deleted, and the next one was truncated.
+    for (sequence, is_duplicate) in [(1, true), (2, false)] {
+        let retry = world.append(idempotent(9, 0, sequence, 1), 0);
+        assert_eq!(retry.expect("known").duplicate, is_duplicate);
+    }
 }
 
 #[test]
