@@ -445,7 +445,12 @@ impl Accumulator {
         if self.metadata_version != cx.cluster.version {
             self.metadata_version = cx.cluster.version;
             for (name, topic) in &mut self.topics {
+                let known = topic.count;
                 topic.update(cx, name, &mut self.rng);
+                if topic.wanted.is_some() && known < topic.count {
+                    // A `send` need not wait for the response to its own request.
+                    cx.notify();
+                }
                 for index in topic.slots.len()..topic.count {
                     topic.slots.push(self.queues.len());
                     let id = TopicPartition::new(name.clone(), index as i32);
