@@ -129,12 +129,13 @@ def run_flink(broker: Broker, topic: str, home: Path, outputs: int, settings: di
         try:
             eventually(lambda: job.poll() is not None or outputs <= len(values(broker, f"{topic}-flink")), "Flink's output")
             # The next checkpoint may have started before the last record.
-            wanted = max(numbers(), default=0) + 2
-            eventually(lambda: job.poll() is not None or wanted < max(numbers(), default=0), "a checkpoint")
+            # Count them, because a restored job continues the numbers, and an aborted checkpoint skips one.
+            wanted = len(numbers()) + 1
+            eventually(lambda: job.poll() is not None or wanted + 1 < len(numbers()), "a checkpoint")
             assert job.poll() is None
         finally:
             job.kill()
-    return next(directory.glob(f"*/chk-{wanted}"))
+    return next(directory.glob(f"*/chk-{sorted(numbers())[wanted]}"))
 
 
 def test_flink_resumes_its_checkpoint(kafka: Broker, ottla: Broker, pair_of: Any, tmp_path: Path) -> None:  # noqa: F811
