@@ -113,6 +113,12 @@ impl Log {
         (ends.into_iter()).find(|it| self.has_guessed_epochs_before(*it))
     }
 
+    /// The holes whose leader epochs recovery has guessed, because it had no inventory with them.
+    pub fn guessed_holes(&self) -> impl Iterator<Item = Range<Offset>> {
+        let is_guessed = |hole: &Range<Offset>| self.guessed_epoch_start(hole.end).is_some();
+        self.holes().filter(is_guessed)
+    }
+
     /// Whether only such a guess could tell if a log that ends at `end`, with a record of `epoch`,
     /// diverges from this one.
     pub fn can_only_guess(&self, epoch: LeaderEpoch, end: Offset) -> bool {

@@ -11,12 +11,14 @@
 //! - A replica whose end is in doubt leads only after a witness, or every replica, has responded.
 //!   Only a [`Waiver`] ends that wait.
 //! - It also waits for every replica before it gives up an offset that one of them had durably,
-//!   and has lost. Such a disk is faulty, and that of a witness may be too.
+//!   and has lost. Such a disk is faulty, and that of a witness may be too. Guessed leader
+//!   epochs, here or on another replica, count as such a loss.
 //! - It first appends the records with which other logs continue its own. That is safe even if
 //!   they were never committed.
 //! - It truncates only at a hole, and only if no record after the hole is known to be committed.
 //! - It reuses no offset that may be committed and is known to have been durable: a lost end that
 //!   no replica has becomes a hole.
+//! - Without a witness, it keeps a hole with guessed epochs while another log reaches into it.
 //! - Torn writes alone never make it wait once every replica has responded.
 
 use std::ops::Range;
@@ -34,7 +36,9 @@ pub struct Candidate<'a> {
     pub unconfirmed_end: Option<Offset>,
     /// Its holes, in order.
     pub holes: &'a [Range<Offset>],
-    /// Whether it has tried to fill them from every replica that has shown a log.
+    /// See [`ottla_log::Log::guessed_holes`].
+    pub guessed_holes: &'a [Range<Offset>],
+    /// Whether it has tried to fill its holes from every replica that has shown a log.
     pub has_searched: bool,
     /// The effective `min.insync.replicas`.
     pub min_isr: usize,
@@ -106,7 +110,9 @@ pub enum Supply {
     Possible,
     /// It has a hole there.
     Hole,
-    /// It cannot check that its log continues the candidate's, or the records cannot be stored now.
+    /// Only guessed leader epochs could tell if its log continues the candidate's.
+    Guessed,
+    /// The fetch has failed for another reason, or the records cannot be stored now.
     Blocked,
     /// It has other records before that offset.
     Diverged,
@@ -161,10 +167,16 @@ impl Candidate<'_> {
             Step::Extend | Step::Lead => self.end,
             _ => return step,
         };
-        match self.is_lost(first_given_up) && self.can_wait() {
+        let has_faulty_disk = self.is_lost(first_given_up) || self.has_guess();
+        match has_faulty_disk && self.can_wait() {
             true => Step::WaitForSilent,
             false => step,
         }
+    }
+
+    /// Whether guessed leader epochs keep this log from being compared with another.
+    fn has_guess(&self) -> bool {
+        !self.guessed_holes.is_empty() || self.logs().any(|(_, log)| log.supply == Supply::Guessed)
     }
 
     /// Whether a replica may still respond, and nobody has chosen to do without it.
@@ -208,8 +220,13 @@ impl Candidate<'_> {
             // The doubt outlasts the truncation, so the witness supplies the hole's own records.
             (Some(end), Some(_)) => end <= hole.end,
             (Some(end), None) => end <= hole.start,
-            (None, _) => self.is_torn(hole.start),
+            (None, _) => self.is_torn(hole.start) && !self.may_have_overlooked_copy(hole),
         }
+    }
+
+    /// Without a hole's leader epochs, the search rejects copies that may be the committed ones.
+    fn may_have_overlooked_copy(&self, hole: &Range<Offset>) -> bool {
+        self.guessed_holes.contains(hole) && self.logs().any(|(_, log)| hole.start < log.end)
     }
 
     /// Whether a missing record looks like a torn write, because no replica knows that it was
@@ -246,7 +263,7 @@ impl Candidate<'_> {
         let longer = self.logs().filter(|(_, log)| self.end < log.end);
         let usable = longer.filter(|(peer, log)| match log.supply {
             Supply::Possible => true,
-            Supply::Hole | Supply::Blocked => self.needs(peer, log),
+            Supply::Hole | Supply::Guessed | Supply::Blocked => self.needs(peer, log),
             Supply::Diverged => false,
         });
         let (peer, log) = usable.max_by_key(|(peer, log)| {
@@ -275,7 +292,8 @@ impl Candidate<'_> {
         let may_lack = match is_covered {
             _ if self.unconfirmed_end.is_none() => false,
             Some(is_covered) => !is_covered && peer.is_eligible,
-            None => log.supply == Supply::Blocked || !self.is_torn(self.end),
+            // Only a hole can be a torn write.
+            None => log.supply != Supply::Hole || !self.is_torn(self.end),
         };
         self.waiver != Waiver::All && (self.end < self.committed || may_lack)
     }
@@ -348,6 +366,7 @@ mod tests {
             committed: Offset(0),
             unconfirmed_end: Some(Offset(2)),
             holes: &[],
+            guessed_holes: &[],
             has_searched: true,
             min_isr: 1,
             waiver: Waiver::None,
@@ -416,6 +435,7 @@ mod tests {
         assert_eq!(step(9, 5, Supply::Hole), Step::Lead);
         assert_eq!(step(9, 6, Supply::Hole), Step::WaitForSilent);
         assert_eq!(step(9, 6, Supply::Diverged), Step::Lead);
+        assert_eq!(step(9, 5, Supply::Guessed), Step::WaitForSilent);
     }
 
     #[test]
@@ -475,6 +495,7 @@ mod tests {
         assert_eq!(step(Supply::Hole, 5), Step::Lead);
         assert_eq!(step(Supply::Hole, 6), Step::WaitForBlocked(A));
         assert_eq!(step(Supply::Blocked, 5), Step::WaitForBlocked(A));
+        assert_eq!(step(Supply::Guessed, 5), Step::WaitForBlocked(A));
     }
 
     #[test]
@@ -506,5 +527,32 @@ mod tests {
         let mut shortened = log(3);
         shortened.unconfirmed_end = Some(Offset(4));
         assert_eq!(step(shortened), Step::Lead);
+    }
+
+    #[test]
+    fn guessed_hole_is_no_torn_write_while_another_log_reaches_into_it() {
+        let holes = [Offset(3)..Offset(4)];
+        let step = |end, guessed_holes| {
+            let mut other = log(end);
+            other.unconfirmed_end = Some(Offset(2));
+            let peers = outdated(other, log(0));
+            let mut candidate = in_doubt(&peers);
+            (candidate.holes, candidate.guessed_holes) = (&holes, guessed_holes);
+            candidate.next_step()
+        };
+        assert_eq!(step(4, &holes), Step::Lead);
+        assert_eq!(step(3, &holes), Step::Truncate(Offset(3)));
+        assert_eq!(step(4, &[]), Step::Truncate(Offset(3)));
+    }
+
+    #[test]
+    fn candidate_with_a_guess_waits_for_a_silent_replica_before_it_truncates() {
+        let mut peers = outdated(log(3), log(0));
+        peers[0].is_eligible = true;
+        peers[1].state = PeerState::Silent;
+        let holes = [Offset(3)..Offset(4)];
+        let mut candidate = in_doubt(&peers);
+        (candidate.holes, candidate.guessed_holes) = (&holes, &holes);
+        assert_eq!(candidate.next_step(), Step::WaitForSilent);
     }
 }

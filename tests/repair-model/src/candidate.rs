@@ -3,6 +3,8 @@
 //! Any replica may be silent, even one that runs, so no result depends on a timer. Every elected
 //! replica makes the call. One that may skip it acts like one to which no replica has responded.
 
+use std::ops::Range;
+
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_replica::succession::{Candidate, Peer, PeerLog, PeerState, Step, Supply, Waiver};
 
@@ -17,8 +19,11 @@ pub fn next_step(cluster: &Cluster, peers: Nodes, min_isr: usize) -> Step {
     let node = cluster.candidate().expect("a replica is elected");
     let replica = &cluster.replicas[node];
     let log = &replica.log;
-    let holes = log.hole_ranges().map(|it| offset(it.start)..offset(it.end));
-    let holes: Vec<_> = holes.collect();
+    let offsets = |hole: Range<u8>| offset(hole.start)..offset(hole.end);
+    let holes = Vec::from_iter(log.hole_ranges().map(offsets));
+    let guessed = log.hole_ranges().filter(|it| log.is_guess(it.end - 1));
+    let guessed = guessed.filter(|_| !cluster.omits(Omission::OverlookedCopies));
+    let guessed_holes = Vec::from_iter(guessed.map(offsets));
     let can_fill = |it| peers.overlaps(replication::sources(cluster, node, it));
     let others = Nodes::ALL.without(node);
     let others = others.iter().map(|it| peer(cluster, log, it, peers));
@@ -29,6 +34,7 @@ pub fn next_step(cluster: &Cluster, peers: Nodes, min_isr: usize) -> Step {
             committed: offset(committed(cluster, node, peers)),
             unconfirmed_end: replica.unconfirmed_end.map(offset),
             holes: &holes,
+            guessed_holes: &guessed_holes,
             has_searched: !log.holes().any(can_fill),
             min_isr,
             waiver: match cluster.omits(Omission::Waiting) {
@@ -43,7 +49,7 @@ pub fn next_step(cluster: &Cluster, peers: Nodes, min_isr: usize) -> Step {
         };
         let source = cluster.log(id.0 as Node);
         let supply = match log.divergence(source) {
-            _ if cluster.depends_on_guess(log, id.0 as Node) => Supply::Blocked,
+            _ if cluster.depends_on_guess(log, id.0 as Node) => Supply::Guessed,
             Some(_) => Supply::Diverged,
             None if source.is_hole(log.end()) => Supply::Hole,
             None => return step,

@@ -21,7 +21,7 @@ pub enum Loss {
     /// A replica leads without it, and only replicas that count as lost have it.
     Condemned,
     /// Unavoidable: the candidate or a witness was rolled back, and no response shows that a
-    /// silent replica may have more.
+    /// silent replica may have more. A record behind a guessed epoch shows nothing.
     Undetectable,
     /// Unavoidable: the record follows one that has no copy left and looks like a torn write.
     LooksTorn,
@@ -46,6 +46,8 @@ pub enum Omission {
     EpochStart,
     /// A replica neither accepts nor rejects a fetch offset on the basis of a guessed epoch.
     GuessCheck,
+    /// A hole with guessed epochs is no torn write while another log reaches into it.
+    OverlookedCopies,
     /// A leader whose hole blocks the followers hands over.
     Handover,
 }
@@ -240,7 +242,10 @@ impl Cluster {
     pub fn committed_end(&self, node: Node) -> u8 {
         let log = self.log(node);
         let end = log.end().min(self.committed.end());
-        let differs = |it: &u8| !log.is_guess(*it) && log.epoch(*it) != self.committed.epoch(*it);
+        let differs = |it: &u8| match self.committed.is_guess(*it) {
+            true => !log.is_hole(*it),
+            false => !log.is_guess(*it) && log.epoch(*it) != self.committed.epoch(*it),
+        };
         (0..end).find(differs).unwrap_or(end)
     }
 

@@ -10,7 +10,7 @@
 //!
 //! [`Loss`] and [`Stall`] mark the histories that no protocol can get right. Recovery knows the
 //! leader epochs of a hole, because the inventory lists an epoch before its first record is written.
-//! Without that inventory it has to guess, which causes other stalls and losses.
+//! Without that inventory it has to guess, and a partition may need an operator.
 //!
 //! The model leaves out:
 //! - delayed metadata, and requests and responses that are outdated when they arrive;

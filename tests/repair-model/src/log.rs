@@ -92,7 +92,10 @@ impl Log {
             return self.has_copy(other, offset);
         }
         let anchor = other.hole_end(offset);
-        self.record(offset).is_some() && anchor < other.end && self.has_copy(other, anchor)
+        let shows_history = |it| self.record(it) == Some(other.epoch(anchor));
+        self.record(offset).is_some()
+            && anchor < other.end
+            && (shows_history(offset) || shows_history(anchor))
     }
 
     /// The largest epoch at or below `epoch`, and its end offset (KIP-101).

@@ -47,6 +47,8 @@ pub struct Bounds {
     pub has_rollbacks: bool,
     /// Whether a damage may also be the loss of an inventory. Recovery then guesses leader epochs.
     pub loses_inventories: bool,
+    /// Whether the only damage is that a log's fault and the loss of its inventory coincide.
+    pub has_one_faulty_disk: bool,
 }
 
 /// A broken promise.
@@ -186,7 +188,7 @@ impl Repair {
         }
         for node in NODES {
             self.restarts(cluster, node, actions);
-            if cluster.damages < self.bounds.damages {
+            if cluster.damages < self.bounds.damages && !self.bounds.has_one_faulty_disk {
                 let log = cluster.log(node);
                 let intact = (0..log.end()).filter(|it| !log.is_hole(*it));
                 actions.extend(intact.map(|it| Action::Corrupt(node, it)));
@@ -209,7 +211,9 @@ impl Repair {
             )),
             Protocol::Current(_) => {
                 for disk in recovery::disks(cluster, node, fault) {
-                    actions.push(Action::Restart(node, disk));
+                    if fault == Fault::None || !self.bounds.has_one_faulty_disk {
+                        actions.push(Action::Restart(node, disk));
+                    }
                     let without = self.without_inventory(cluster, disk);
                     actions.extend(without.map(|it| Action::Restart(node, it)));
                 }

@@ -30,17 +30,15 @@ pub fn check(cluster: &Cluster, is_cycle: bool, loses_inventories: bool) -> Opti
         return None;
     }
     let has_guess = |log: &Log| log.holes().any(|it| log.is_guess(it));
-    Some(
-        if loses_inventories && cluster.replicas.iter().any(|it| has_guess(&it.log)) {
-            Stall::Guessed
-        } else if is_cycle {
-            Stall::Cycle
-        } else if is_unprovable(cluster) {
-            Stall::Unprovable
-        } else {
-            Stall::Stuck
-        },
-    )
+    Some(if is_cycle {
+        Stall::Cycle
+    } else if loses_inventories && cluster.replicas.iter().any(|it| has_guess(&it.log)) {
+        Stall::Guessed
+    } else if is_unprovable(cluster) {
+        Stall::Unprovable
+    } else {
+        Stall::Stuck
+    })
 }
 
 fn is_unprovable(cluster: &Cluster) -> bool {

@@ -166,8 +166,14 @@ pub fn commit(cluster: &mut Cluster, leader: Node) {
     if offset == cluster.committed.end() {
         let mut members = cluster.metadata.isr.iter();
         let intact = members.find_map(|it| cluster.log(it).record(offset));
-        let epoch = intact.unwrap_or(cluster.log(leader).epoch(offset));
-        cluster.committed.append(epoch);
+        let log = *cluster.log(leader);
+        match intact {
+            // No copy is left, and a guess does not identify the record.
+            None if log.is_guess(offset) => cluster.committed.append_hole(),
+            _ => cluster
+                .committed
+                .append(intact.unwrap_or(log.epoch(offset))),
+        }
         cluster.is_destroyed |= 0 < cluster.damages && cluster.holders(offset).is_empty();
     }
 }

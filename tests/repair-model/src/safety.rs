@@ -61,8 +61,9 @@ fn unavoidable(cluster: &Cluster, step: Step, peers: Nodes, offset: u8) -> Optio
         Step::Truncate(hole) => cluster.committed_end(node).min(hole.0 as u8),
         _ => cluster.committed_end(node),
     };
-    let is_shown = offset < candidate::committed(cluster, node, peers)
-        || cluster.holders(first).overlaps(peers);
+    let is_hidden = |it| visible == Nodes::ALL && is_behind_guess(cluster, node, it, first);
+    let copies = cluster.holders(first).filter(|it| !is_hidden(it));
+    let is_shown = offset < candidate::committed(cluster, node, peers) || copies.overlaps(peers);
     let may_wait =
         visible != Nodes::ALL && visible.iter().any(|it| was_durable(cluster, it, first));
     if is_deceived(cluster, visible) && !is_shown && !may_wait {
@@ -80,6 +81,16 @@ fn unavoidable(cluster: &Cluster, step: Step, peers: Nodes, offset: u8) -> Optio
             Some(Loss::Ambiguous)
         }
         _ => None,
+    }
+}
+
+/// Whether a guess hides if the record that `peer` has at `offset` belongs to the candidate's log.
+/// In the twin it does not, and only the disk with the guess is faulty. That needs no operator.
+fn is_behind_guess(cluster: &Cluster, node: Node, peer: Node, offset: u8) -> bool {
+    let (own, other) = (cluster.log(node), cluster.log(peer));
+    match own.is_guess(offset) {
+        true => !other.can_fill(own, offset),
+        false => own.depends_on_guess(other),
     }
 }
 

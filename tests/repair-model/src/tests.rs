@@ -12,6 +12,7 @@ const ONE_FAULT: Bounds = Bounds {
     tears: Some(0),
     has_rollbacks: false,
     loses_inventories: false,
+    has_one_faulty_disk: false,
 };
 const TWO_FAULTS: Bounds = Bounds {
     damages: 2,
@@ -49,6 +50,11 @@ const UNAVOIDABLE: [Violation; 4] = [
     Violation::Lost(Loss::Ambiguous),
     Violation::Stalled(Stall::Unprovable),
 ];
+
+/// After a lost inventory, a partition may need an operator.
+fn unavoidable_or_guessed() -> Vec<Violation> {
+    [&UNAVOIDABLE[..], &[Violation::Stalled(Stall::Guessed)]].concat()
+}
 
 /// Returns the violations that a search finds.
 fn search(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) -> Vec<Violation> {
@@ -180,22 +186,28 @@ fn destroyed_record_that_may_be_committed_needs_an_operator() {
 
 #[test]
 fn lost_inventory_and_another_fault_cause_only_unavoidable_losses() {
-    let mut allowed = UNAVOIDABLE.to_vec();
-    allowed.push(Violation::Stalled(Stall::Guessed));
-    assert_finds_only(LOST_INVENTORY, &allowed);
+    assert_finds_only(LOST_INVENTORY, &unavoidable_or_guessed());
 }
 
-/// The leader commits a record after a hole whose only copy it can no longer identify. A leader
-/// that waited for an operator instead might avoid this.
 #[test]
-fn lost_inventory_and_two_torn_writes_lose_a_record_with_one_replica_in_sync() {
+fn lost_inventory_and_power_losses_cause_only_unavoidable_losses() {
     let bounds = Bounds {
-        min_isr: 1,
-        damages: 1,
-        tears: Some(2),
+        damages: if explores_large_bounds() { 2 } else { 1 },
+        tears: None,
         ..LOST_INVENTORY
     };
-    assert_finds(CURRENT, bounds, &[DELETED]);
+    assert_finds_only(bounds, &unavoidable_or_guessed());
+}
+
+/// The twins of the losses behind a guess rely on this.
+#[test]
+fn one_disk_that_loses_records_and_its_inventory_needs_no_operator() {
+    let bounds = Bounds {
+        has_rollbacks: false,
+        has_one_faulty_disk: true,
+        ..LOST_INVENTORY
+    };
+    assert_eq!(search(CURRENT, bounds, &[]), []);
 }
 
 #[test]
@@ -204,6 +216,12 @@ fn each_rule_is_needed() {
         tears: None,
         ..TWO_FAULTS
     };
+    let torn_without_inventory = Bounds {
+        min_isr: 1,
+        tears: Some(1),
+        has_rollbacks: false,
+        ..LOST_INVENTORY
+    };
     for (rule, bounds, violation) in [
         (Omission::Waiting, ONE_FAULT, OVERLOOKED),
         (Omission::Eligibility, ONE_FAULT, OVERLOOKED),
@@ -211,6 +229,7 @@ fn each_rule_is_needed() {
         (Omission::InventoryLimit, POWER_LOSSES, STUCK),
         (Omission::EpochStart, torn, OVERLOOKED),
         (Omission::GuessCheck, LOST_INVENTORY, DELETED),
+        (Omission::OverlookedCopies, torn_without_inventory, DELETED),
         (Omission::Handover, ONE_FAULT, STUCK),
     ] {
         assert_finds(Protocol::Current(Some(rule)), bounds, &[violation]);

@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - Same history: a batch has the leader epoch that this log has at its offset. Where recovery had
-//!   to guess that epoch, the replica must have this log's batch after the hole instead.
+//!   to guess that epoch, the replica must instead have a batch with the epoch that follows the hole.
 //! - Same state of compaction: each replica compacts on its own, and mixing two states could revive
 //!   a deleted key or expose aborted records. Batches that may be compacted therefore fit only if
 //!   they fill the hole exactly.
@@ -116,20 +116,22 @@ impl Fill {
         (self.next < self.hole.offsets.end).then_some(self.next)
     }
 
-    /// The offset that a replica must return before its batches count; see [`Fill::is_anchor`].
+    /// The offset to request first, if a replica must show its history; see [`Fill::is_anchor`].
     pub fn anchor_offset(&self) -> Option<Offset> {
         // Batches of any possible history are better than an accepted loss.
         let anchor = self.anchor.filter(|_| !self.accepts_loss);
         anchor.map(|(_, offset)| offset)
     }
 
-    /// Whether the records at that offset show that the replica has this log's history.
+    /// Whether the records show that the replica has this log's history. An epoch has one history,
+    /// so a batch inside the hole shows it too, if it has the epoch of the batch after the hole.
     pub fn is_anchor(&self, records: &[u8]) -> bool {
-        let first = Verifier::intact_prefix(records).first().copied();
-        first.is_some_and(|it| {
-            let epoch = LeaderEpoch(it.partition_leader_epoch);
-            self.anchor == Some((epoch, Offset(it.base_offset)))
-        })
+        let Some((epoch, offset)) = self.anchor else {
+            return false;
+        };
+        let headers = Verifier::intact_prefix(records);
+        let mut earlier = headers.iter().filter(|it| it.base_offset <= offset.0);
+        earlier.any(|it| it.partition_leader_epoch == epoch.0)
     }
 
     /// Takes the batches of a response that belong in the hole.

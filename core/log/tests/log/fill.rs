@@ -206,9 +206,11 @@ fn guessed_epochs_need_an_anchor_and_are_corrected_by_the_replay() {
         }
         let fill = world.begin_first_fill(false);
         assert_eq!(fill.anchor_offset(), Some(Offset(6)));
-        assert!(fill.is_anchor(&response(&batches[3..])));
+        for same in [&batches[3..], &batches[2..3], &batches[1..3]] {
+            assert!(fill.is_anchor(&response(same)));
+        }
         let (_, diverged, _) = regular(&[0, 1, 2, 2]);
-        for other in [&diverged[3..], &batches[2..], &[]] {
+        for other in [&diverged[3..], &batches[1..2], &[]] {
             assert!(!fill.is_anchor(&response(other)));
         }
         world.fill_from(&batches[1..]);
@@ -322,6 +324,7 @@ fn reopening_keeps_certain_epochs_certain_and_guessed_ones_guessed() {
             let anchor = world.begin_first_fill(false).anchor_offset();
             assert_eq!(anchor, is_guess.then_some(Offset(6)));
             assert_eq!(named(&world.disk, "guessed").len(), usize::from(is_guess));
+            assert_eq!(world.log.guessed_holes().count(), usize::from(is_guess));
             world = with_inventory.restart(world);
         }
     }

@@ -24,8 +24,8 @@ use super::remote::RemoteLog;
 use super::{Partition, PartitionStage};
 use crate::log_dirs::log_dir::LogDir;
 use crate::{
-    Answer, Isolation, LOG_END_PROBE, Query, REPAIRING_REPLICA, Read, ReadAnswer, ReplicaLocation,
-    Source,
+    Answer, GUESSED_EPOCHS, Isolation, LOG_END_PROBE, Query, REPAIRING_REPLICA, Read, ReadAnswer,
+    ReplicaLocation, Source,
 };
 
 /// The state that a query of one partition can see.
@@ -233,7 +233,12 @@ impl QueryEvaluator<'_> {
         read: &Read,
     ) -> Result<Option<(LeaderEpoch, Offset)>, QueryBlocker> {
         let (log, last) = (replica.log(), read.last_fetched_epoch);
-        let diverging = replica.divergence(last, read.from)?;
+        let diverging = match replica.divergence(last, read.from) {
+            Err(ErrorCode::KafkaStorageError) if self.partition.is_fetch_by_leader(read) => {
+                return Err(GUESSED_EPOCHS.into());
+            }
+            other => other?,
+        };
         let is_in_gap = matches!(read.isolation, Isolation::Replica(_))
             && read.from > log.start_offset()
             && log.may_end_in_first_gap(self.blocks, last)?;

@@ -3,7 +3,7 @@
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Fetched, LOG_END_PROBE, Read, limits};
+use ottla_shard::{Fetched, GUESSED_EPOCHS, LOG_END_PROBE, Read, limits};
 
 use crate::cluster::DIR_ID;
 use crate::inventory::{edit, end, flip_last_bit, save_inventory, segment, start};
@@ -53,6 +53,22 @@ fn elected_replica_fetches_its_lost_tail_before_it_leads() {
     });
     assert!(world.leads());
     assert_eq!(world.all(1, 0), [(0, "a".to_owned()), (1, "b".to_owned())]);
+}
+
+#[test]
+fn elected_replica_takes_a_hole_for_a_torn_write_but_not_records_behind_a_guess() {
+    for (error, leads) in [
+        (ErrorCode::KafkaStorageError, true),
+        (GUESSED_EPOCHS, false),
+    ] {
+        let mut world = elected_after_a_loss(false);
+        give(&mut world, 0, |it| {
+            ends_at(2)(it);
+            it.unconfirmed_end = Some(Offset(0));
+        });
+        give(&mut world, 1, |it| it.error = Some(error));
+        assert_eq!(world.leads(), leads, "{error:?}");
+    }
 }
 
 #[test]

@@ -8,8 +8,8 @@ use ottla_media::{Fate, Media};
 use ottla_protocol::{ErrorCode, HoleQuery, RepairStatus};
 use ottla_record::{ABORT, Batches, BuilderSettings, control_batch, end_transaction_value};
 use ottla_shard::{
-    Answer, FetchPosition, Fetched, Isolation, LOG_END_PROBE, Query, REPAIRING_REPLICA, Read,
-    ReplicaView, ShardCommand, Source,
+    Answer, FetchPosition, Fetched, GUESSED_EPOCHS, Isolation, LOG_END_PROBE, Query,
+    REPAIRING_REPLICA, Read, ReplicaView, ShardCommand, Source,
 };
 
 use crate::cluster::Cluster;
@@ -531,15 +531,44 @@ fn truncation_waits_for_the_disk_operation_of_a_repair() {
     assert_eq!(world.replica().assigned, Offset(3));
 }
 
-#[test]
-fn hole_with_guessed_epochs_is_not_final_while_a_lagging_replica_has_it() {
-    let (mut disk, cluster) = elected(false);
+/// Starts a replica that has lost its first batch, and every file that has its leader epoch.
+fn with_guessed_hole((mut disk, cluster): (Disk, Cluster)) -> World {
     flip(&mut disk, 0);
     for file in [ottla_log::inventory::FILE, "t-0/leader-epoch-checkpoint"] {
         disk.media.unlink(file).expect("a file");
     }
-    let mut world = start(disk, cluster, false);
+    start(disk, cluster, false)
+}
+
+/// A replica with only a first batch, which the epoch after the hole cannot identify.
+fn of_earlier_epoch() -> Replica {
+    Replica::from([(0, led(0, 0, &["ok"]))])
+}
+
+#[test]
+fn follower_tells_an_elected_replica_that_its_hole_hides_intact_records() {
+    let mut world = with_guessed_hole(stopped(false));
+    let read = Read {
+        current_leader_epoch: world.rounds[0].wanted[0].leader_epoch,
+        last_fetched_epoch: LeaderEpoch(0),
+        ..replicating(2, 1)
+    };
+    assert_eq!(world.answer_read(read).err(), Some(GUESSED_EPOCHS));
+}
+
+#[test]
+fn guessed_hole_is_filled_from_a_lagging_replica_that_has_the_next_epoch() {
+    let mut world = with_guessed_hole(elected(false));
     let (lagging, other) = (without(&[1, 2, 3, 4, 5, 6, 7, 8]), without(&[0]));
+    world.serve(60, &[(2, &lagging), (3, &other)]);
+    assert_eq!(world.holes(), []);
+    assert_eq!(world.batches("t-0"), intact());
+}
+
+#[test]
+fn hole_with_guessed_epochs_is_not_final_while_a_lagging_replica_has_it() {
+    let mut world = with_guessed_hole(elected(false));
+    let (lagging, mut other) = (of_earlier_epoch(), without(&[0]));
     world.serve(60, &[(2, &lagging), (3, &other)]);
     assert_eq!(world.holes(), [(0, 1)]);
     let ticket = world.produce(1, 0, -1, "next");
@@ -548,7 +577,32 @@ fn hole_with_guessed_epochs_is_not_final_while_a_lagging_replica_has_it() {
     assert_eq!(world.produce_result(ticket), Some(rejected));
     world.query(1, 0, Query::AcceptLoss);
     world.serve(3, &[(2, &lagging), (3, &other)]);
-    assert_eq!(world.batches("t-0"), intact());
+    other.extend(lagging);
+    assert_eq!(world.batches("t-0"), other);
+}
+
+#[test]
+fn guessed_hole_is_no_torn_write_while_a_replica_in_doubt_may_have_its_record() {
+    let mut world = with_guessed_hole(elected(false));
+    let log = world.replica().replica().expect("a log").log();
+    assert_eq!(log.unconfirmed_end(), Some(Offset(0)));
+    let lagging = of_earlier_epoch();
+    for _ in 0..100 {
+        world.pass(100);
+        let Some(at) = world.rounds.iter().position(|it| it.fetcher.compares) else {
+            world.respond_as(&[(2, &lagging), (3, &lagging)]);
+            continue;
+        };
+        let round = world.rounds.remove(at);
+        let mut fetched = compare(&lagging, &round.wanted[0]);
+        // Nothing shows that the record was ever durable.
+        (fetched.high_watermark, fetched.unconfirmed_end) = (Offset(0), Some(Offset(0)));
+        let fetched = Some(vec![fetched]);
+        world.ask(ShardCommand::Fetched(round.leader, round.number, fetched));
+    }
+    assert!(world.leads(), "{:?}", world.notes);
+    assert_eq!(world.holes(), [(0, 1)]);
+    assert_eq!(world.replica().assigned, Offset(END));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::peer::Response;
 use super::{Comparison, ComparisonView, Verdict};
 use crate::partition::Partition;
 use crate::partition::truncation::TruncationTarget;
-use crate::{FetchPosition, Fetched, ShardEffects, limits};
+use crate::{FetchPosition, Fetched, GUESSED_EPOCHS, ShardEffects, limits};
 
 /// The progress of completing a log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -130,6 +130,7 @@ impl Comparison {
             committed: self.progress.committed.max(log.high_watermark()),
             unconfirmed_end: log.unconfirmed_end(),
             holes: &Vec::from_iter(log.holes()),
+            guessed_holes: &Vec::from_iter(log.guessed_holes()),
             has_searched: has_searched || partition.has_given_up_search(waiver),
             min_isr: partition.min_insync_replicas(),
             waiver,
@@ -236,6 +237,7 @@ impl Comparison {
                 return peer.set_supply(Supply::Diverged);
             }
             Some(ErrorCode::KafkaStorageError) => return peer.set_supply(Supply::Hole),
+            Some(GUESSED_EPOCHS) => return peer.set_supply(Supply::Guessed),
             Some(_) => return peer.set_supply(Supply::Blocked),
         }
         let committed = self.progress.committed.max(part.high_watermark);

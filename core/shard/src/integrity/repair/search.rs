@@ -28,7 +28,7 @@ pub(super) struct Search {
 enum History {
     Unknown,
     Same,
-    /// It lacks the anchor, but may have diverged only after the hole.
+    /// It lacks the batch after the hole, but may have diverged only there.
     Unconfirmed,
 }
 
@@ -97,7 +97,9 @@ impl Search {
                 };
                 Ok(Vec::new())
             }
-            RepairResponse::Records(records) if source.history == History::Unconfirmed => {
+            RepairResponse::Records(records)
+                if source.history == History::Unconfirmed && !self.fill.is_anchor(&records) =>
+            {
                 let mut trial = self.fill.clone();
                 self.has_unconfirmed_batches |= trial.accept(&records).is_ok();
                 Err(Unusable::Absent)
