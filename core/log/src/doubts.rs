@@ -125,15 +125,15 @@ impl Log {
         if self.doubts.unreplayed.is_none() {
             return false;
         }
-        let (known, epoch_end) = self.epoch_end(epoch);
+        let (_, epoch_end) = self.epoch_end(epoch);
         let earlier = self.holes().take_while(|it| it.end <= epoch_end);
         let adjacent = earlier.reduce(|all, next| match all.end == next.start {
             true => all.start..next.end,
             false => next,
         });
         adjacent.is_some_and(|hole| {
-            // The epoch is the last one before the hole, or unknown and so possibly inside it.
-            let ends_there = epoch_end == hole.end && (known < epoch || hole.start < end);
+            // Intact batches decide for a log that ends before the hole.
+            let ends_there = epoch_end == hole.end && hole.start < end;
             ends_there && self.has_guessed_epochs_before(hole.end)
         })
     }

@@ -11,8 +11,8 @@
 //! - A replica whose end is in doubt leads only after a witness, or every replica, has responded.
 //!   Only a [`Waiver`] ends that wait.
 //! - It also waits for every replica before it gives up an offset that one of them had durably,
-//!   and has lost. Such a disk is faulty, and that of a witness may be too. Guessed leader
-//!   epochs, here or on another replica, count as such a loss.
+//!   and has lost. Such a disk is faulty, and that of a witness may be too. A fault that
+//!   prevents a comparison counts as such a loss.
 //! - It first appends the records with which other logs continue its own. That is safe even if
 //!   they were never committed.
 //! - It truncates only at a hole, and only if no record after the hole is known to be committed.
@@ -110,8 +110,9 @@ pub enum Supply {
     Possible,
     /// It has a hole there.
     Hole,
-    /// Only guessed leader epochs could tell if its log continues the candidate's.
-    Guessed,
+    /// A fault of its disk hides records that may be intact: a read has failed, or only guessed
+    /// leader epochs could tell if its log continues the candidate's.
+    Hidden,
     /// The fetch has failed for another reason, or the records cannot be stored now.
     Blocked,
     /// It has other records before that offset.
@@ -167,16 +168,16 @@ impl Candidate<'_> {
             Step::Extend | Step::Lead => self.end,
             _ => return step,
         };
-        let has_faulty_disk = self.is_lost(first_given_up) || self.has_guess();
+        let has_faulty_disk = self.is_lost(first_given_up) || self.is_incomparable();
         match has_faulty_disk && self.can_wait() {
             true => Step::WaitForSilent,
             false => step,
         }
     }
 
-    /// Whether guessed leader epochs keep this log from being compared with another.
-    fn has_guess(&self) -> bool {
-        !self.guessed_holes.is_empty() || self.logs().any(|(_, log)| log.supply == Supply::Guessed)
+    /// Whether a fault of either disk keeps this log from being compared with another.
+    fn is_incomparable(&self) -> bool {
+        !self.guessed_holes.is_empty() || self.logs().any(|(_, log)| log.supply == Supply::Hidden)
     }
 
     /// Whether a replica may still respond, and nobody has chosen to do without it.
@@ -263,7 +264,7 @@ impl Candidate<'_> {
         let longer = self.logs().filter(|(_, log)| self.end < log.end);
         let usable = longer.filter(|(peer, log)| match log.supply {
             Supply::Possible => true,
-            Supply::Hole | Supply::Guessed | Supply::Blocked => self.needs(peer, log),
+            Supply::Hole | Supply::Hidden | Supply::Blocked => self.needs(peer, log),
             Supply::Diverged => false,
         });
         let (peer, log) = usable.max_by_key(|(peer, log)| {
@@ -435,7 +436,7 @@ mod tests {
         assert_eq!(step(9, 5, Supply::Hole), Step::Lead);
         assert_eq!(step(9, 6, Supply::Hole), Step::WaitForSilent);
         assert_eq!(step(9, 6, Supply::Diverged), Step::Lead);
-        assert_eq!(step(9, 5, Supply::Guessed), Step::WaitForSilent);
+        assert_eq!(step(9, 5, Supply::Hidden), Step::WaitForSilent);
     }
 
     #[test]
@@ -495,7 +496,7 @@ mod tests {
         assert_eq!(step(Supply::Hole, 5), Step::Lead);
         assert_eq!(step(Supply::Hole, 6), Step::WaitForBlocked(A));
         assert_eq!(step(Supply::Blocked, 5), Step::WaitForBlocked(A));
-        assert_eq!(step(Supply::Guessed, 5), Step::WaitForBlocked(A));
+        assert_eq!(step(Supply::Hidden, 5), Step::WaitForBlocked(A));
     }
 
     #[test]

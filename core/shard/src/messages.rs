@@ -322,9 +322,9 @@ pub struct FetchRound {
 /// The replica ID of a [`RepairFetch`]. Any replica serves it up to its log end offset.
 pub const REPAIRING_REPLICA: NodeId = NodeId(-2);
 
-/// The error for an elected replica's fetch, if only guessed leader epochs could tell where the logs
-/// diverge. With the usual KAFKA_STORAGE_ERROR, it could take intact records for a torn write.
-pub const GUESSED_EPOCHS: ErrorCode = ErrorCode::OffsetNotAvailable;
+/// The error for an elected replica's fetch at a hole, which may be a torn write. The usual
+/// KAFKA_STORAGE_ERROR also has causes that leave the records intact.
+pub const FETCH_AT_HOLE: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 /// The response to a [`RepairFetch`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -49,7 +49,7 @@ pub fn next_step(cluster: &Cluster, peers: Nodes, min_isr: usize) -> Step {
         };
         let source = cluster.log(id.0 as Node);
         let supply = match log.divergence(source) {
-            _ if cluster.depends_on_guess(log, id.0 as Node) => Supply::Guessed,
+            _ if cluster.depends_on_guess(log, id.0 as Node) => Supply::Hidden,
             Some(_) => Supply::Diverged,
             None if source.is_hole(log.end()) => Supply::Hole,
             None => return step,

@@ -337,6 +337,7 @@ fn divergence_that_depends_on_a_guessed_epoch_is_not_decided() {
     let (guessed, _) = with_hole(&epochs, |it| it.inventory = None);
     for (epoch, end, is_guess) in [
         (0, 2, false),
+        (1, 2, false),
         (0, 4, true),
         (0, 8, true),
         (1, 6, true),

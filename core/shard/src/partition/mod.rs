@@ -184,6 +184,8 @@ pub(crate) struct Partition {
     /// The replicas that the last attempt has asked for all of them, each with the first offset
     /// there at which it has another leader epoch.
     pub searched: Option<Vec<(NodeId, Option<Offset>)>>,
+    /// The leader epoch in which that attempt has started.
+    pub searched_in: LeaderEpoch,
     /// Set once they have outlasted [`limits::REPAIR_ATTEMPTS`].
     pub failed_repair: Option<FailedRepair>,
     /// Whether an operator has given up those that the next attempt cannot fill.
@@ -265,6 +267,7 @@ impl Partition {
             failed_openings: 0,
             has_holes: false,
             searched: None,
+            searched_in: LeaderEpoch::NONE,
             failed_repair: None,
             accepts_loss: false,
             awaits_replicas: false,

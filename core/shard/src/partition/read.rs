@@ -24,7 +24,7 @@ use super::remote::RemoteLog;
 use super::{Partition, PartitionStage};
 use crate::log_dirs::log_dir::LogDir;
 use crate::{
-    Answer, GUESSED_EPOCHS, Isolation, LOG_END_PROBE, Query, REPAIRING_REPLICA, Read, ReadAnswer,
+    Answer, FETCH_AT_HOLE, Isolation, LOG_END_PROBE, Query, REPAIRING_REPLICA, Read, ReadAnswer,
     ReplicaLocation, Source,
 };
 
@@ -105,6 +105,9 @@ impl QueryEvaluator<'_> {
         }
         if !log.reaches(read.from) {
             return self.read_remote(replica, read, pending, answer);
+        }
+        if partition.is_fetch_by_leader(read) && log.hole_at(read.from).is_some() {
+            return Err(FETCH_AT_HOLE.into());
         }
         let end = visible(replica, read.isolation);
         if read.counts_only {
@@ -233,12 +236,7 @@ impl QueryEvaluator<'_> {
         read: &Read,
     ) -> Result<Option<(LeaderEpoch, Offset)>, QueryBlocker> {
         let (log, last) = (replica.log(), read.last_fetched_epoch);
-        let diverging = match replica.divergence(last, read.from) {
-            Err(ErrorCode::KafkaStorageError) if self.partition.is_fetch_by_leader(read) => {
-                return Err(GUESSED_EPOCHS.into());
-            }
-            other => other?,
-        };
+        let diverging = replica.divergence(last, read.from)?;
         let is_in_gap = matches!(read.isolation, Isolation::Replica(_))
             && read.from > log.start_offset()
             && log.may_end_in_first_gap(self.blocks, last)?;

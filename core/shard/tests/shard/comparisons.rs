@@ -3,7 +3,7 @@
 
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Fetched, GUESSED_EPOCHS, LOG_END_PROBE, Read, limits};
+use ottla_shard::{FETCH_AT_HOLE, Fetched, LOG_END_PROBE, Read, limits};
 
 use crate::cluster::DIR_ID;
 use crate::inventory::{edit, end, flip_last_bit, save_inventory, segment, start};
@@ -56,11 +56,8 @@ fn elected_replica_fetches_its_lost_tail_before_it_leads() {
 }
 
 #[test]
-fn elected_replica_takes_a_hole_for_a_torn_write_but_not_records_behind_a_guess() {
-    for (error, leads) in [
-        (ErrorCode::KafkaStorageError, true),
-        (GUESSED_EPOCHS, false),
-    ] {
+fn elected_replica_takes_a_hole_for_a_torn_write_but_not_another_storage_error() {
+    for (error, leads) in [(FETCH_AT_HOLE, true), (ErrorCode::KafkaStorageError, false)] {
         let mut world = elected_after_a_loss(false);
         give(&mut world, 0, |it| {
             ends_at(2)(it);

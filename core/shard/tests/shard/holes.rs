@@ -8,7 +8,7 @@ use ottla_media::{Fate, Media};
 use ottla_protocol::{ErrorCode, HoleQuery, RepairStatus};
 use ottla_record::{ABORT, Batches, BuilderSettings, control_batch, end_transaction_value};
 use ottla_shard::{
-    Answer, FetchPosition, Fetched, GUESSED_EPOCHS, Isolation, LOG_END_PROBE, Query,
+    Answer, FETCH_AT_HOLE, FetchPosition, Fetched, Isolation, LOG_END_PROBE, Query,
     REPAIRING_REPLICA, Read, ReplicaView, ShardCommand, Source,
 };
 
@@ -105,7 +105,7 @@ pub fn compare(replica: &Replica, wanted: &FetchPosition) -> Fetched {
     Fetched {
         partition: wanted.partition,
         leader_epoch: wanted.leader_epoch,
-        error: (!is_probe && batch.is_none()).then_some(ErrorCode::KafkaStorageError),
+        error: (!is_probe && batch.is_none()).then_some(FETCH_AT_HOLE),
         diverging: is_probe.then_some((LeaderEpoch(1), end)),
         high_watermark: end,
         log_start: Offset(0),
@@ -546,14 +546,50 @@ fn of_earlier_epoch() -> Replica {
 }
 
 #[test]
-fn follower_tells_an_elected_replica_that_its_hole_hides_intact_records() {
+fn follower_tells_an_elected_replica_whether_a_hole_or_a_guess_stops_its_fetch() {
     let mut world = with_guessed_hole(stopped(false));
-    let read = Read {
-        current_leader_epoch: world.rounds[0].wanted[0].leader_epoch,
-        last_fetched_epoch: LeaderEpoch(0),
-        ..replicating(2, 1)
-    };
-    assert_eq!(world.answer_read(read).err(), Some(GUESSED_EPOCHS));
+    for (epoch, from, error) in [(-1, 0, FETCH_AT_HOLE), (0, 1, ErrorCode::KafkaStorageError)] {
+        let read = Read {
+            current_leader_epoch: world.rounds[0].wanted[0].leader_epoch,
+            last_fetched_epoch: LeaderEpoch(epoch),
+            ..replicating(2, from)
+        };
+        assert_eq!(world.answer_read(read).err(), Some(error));
+    }
+}
+
+#[test]
+fn elected_replica_does_not_trust_the_search_that_it_has_made_as_a_follower() {
+    let (mut disk, cluster) = stopped(false);
+    flip(&mut disk, 1);
+    let inventory = ottla_log::inventory::FILE;
+    disk.media.unlink(inventory).expect("the inventory");
+    let mut world = start(disk, cluster, false);
+    let mut lagging = without(&[1, 2, 3, 4, 5, 6, 7, 8]);
+    world.serve(3, &[(2, &lagging), (3, &lagging)]);
+    assert_eq!(world.holes(), [(1, 2)]);
+    lagging.insert(1, intact()[&1].clone());
+    world.cluster.elect(1, 0, 1);
+    world.cluster.isr(1, 0, &[1]);
+    world.follow();
+    serve_in_doubt(&mut world, &lagging);
+    assert!(world.leads(), "{:?}", world.notes);
+    assert_eq!(world.batches("t-0"), intact());
+}
+
+/// Both other nodes serve this replica. Nothing shows that its records were ever durable.
+fn serve_in_doubt(world: &mut World, replica: &Replica) {
+    for _ in 0..100 {
+        world.pass(100);
+        while let Some(at) = world.rounds.iter().position(|it| it.fetcher.compares) {
+            let round = world.rounds.remove(at);
+            let mut fetched = compare(replica, &round.wanted[0]);
+            (fetched.high_watermark, fetched.unconfirmed_end) = (Offset(0), Some(Offset(0)));
+            let fetched = Some(vec![fetched]);
+            world.ask(ShardCommand::Fetched(round.leader, round.number, fetched));
+        }
+        world.respond_as(&[(2, replica), (3, replica)]);
+    }
 }
 
 #[test]
@@ -586,20 +622,7 @@ fn guessed_hole_is_no_torn_write_while_a_replica_in_doubt_may_have_its_record() 
     let mut world = with_guessed_hole(elected(false));
     let log = world.replica().replica().expect("a log").log();
     assert_eq!(log.unconfirmed_end(), Some(Offset(0)));
-    let lagging = of_earlier_epoch();
-    for _ in 0..100 {
-        world.pass(100);
-        let Some(at) = world.rounds.iter().position(|it| it.fetcher.compares) else {
-            world.respond_as(&[(2, &lagging), (3, &lagging)]);
-            continue;
-        };
-        let round = world.rounds.remove(at);
-        let mut fetched = compare(&lagging, &round.wanted[0]);
-        // Nothing shows that the record was ever durable.
-        (fetched.high_watermark, fetched.unconfirmed_end) = (Offset(0), Some(Offset(0)));
-        let fetched = Some(vec![fetched]);
-        world.ask(ShardCommand::Fetched(round.leader, round.number, fetched));
-    }
+    serve_in_doubt(&mut world, &of_earlier_epoch());
     assert!(world.leads(), "{:?}", world.notes);
     assert_eq!(world.holes(), [(0, 1)]);
     assert_eq!(world.replica().assigned, Offset(END));

@@ -18,7 +18,7 @@ use super::peer::Response;
 use super::{Comparison, ComparisonView, Verdict};
 use crate::partition::Partition;
 use crate::partition::truncation::TruncationTarget;
-use crate::{FetchPosition, Fetched, GUESSED_EPOCHS, ShardEffects, limits};
+use crate::{FETCH_AT_HOLE, FetchPosition, Fetched, ShardEffects, limits};
 
 /// The progress of completing a log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -112,6 +112,8 @@ impl Comparison {
             if let PeerState::Log(other) = &mut state {
                 self.progress.committed = self.progress.committed.max(other.high_watermark);
                 let searched = partition.searched.iter().flatten().find(|it| it.0 == node);
+                // Under an earlier leader, that replica may have fetched the records since.
+                let searched = searched.filter(|_| partition.searched_in == self.leader_epoch);
                 has_searched &= searched.is_some();
                 other.diverges_at = searched.and_then(|it| it.1);
                 if !is_checked && !is_eligible {
@@ -236,8 +238,8 @@ impl Comparison {
             None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
                 return peer.set_supply(Supply::Diverged);
             }
-            Some(ErrorCode::KafkaStorageError) => return peer.set_supply(Supply::Hole),
-            Some(GUESSED_EPOCHS) => return peer.set_supply(Supply::Guessed),
+            Some(FETCH_AT_HOLE) => return peer.set_supply(Supply::Hole),
+            Some(ErrorCode::KafkaStorageError) => return peer.set_supply(Supply::Hidden),
             Some(_) => return peer.set_supply(Supply::Blocked),
         }
         let committed = self.progress.committed.max(part.high_watermark);

@@ -18,7 +18,7 @@ mod incidents;
 mod search;
 mod strays;
 
-use ottla_machine::{DiskOutput, Emit, Fault, Inspect, Level, NodeId, Now, Time};
+use ottla_machine::{DiskOutput, Emit, Fault, Inspect, LeaderEpoch, Level, NodeId, Now, Time};
 use ottla_metadata::Image;
 
 pub(crate) use strays::Strays;
@@ -48,6 +48,8 @@ struct Running {
     generation: u32,
     dir: usize,
     started: Time,
+    /// The partition's leader epoch at that time.
+    leader_epoch: LeaderEpoch,
     /// The incident's number of findings at that time.
     findings: u64,
     attempt: Attempt,
@@ -223,6 +225,7 @@ impl Repairer<'_> {
             generation: self.partitions.generation(slot),
             dir: partition.dir,
             started: now.mono,
+            leader_epoch: metadata.leader_epoch,
             findings: self.state.incidents.open[&partition.id].findings,
             attempt,
         });
@@ -329,6 +332,7 @@ impl Repairer<'_> {
                 .iter()
                 .filter(|it| !attempt.silent.contains(it));
             partition.searched = Some(responded.map(with_divergence).collect());
+            partition.searched_in = running.leader_epoch;
             partition.accepts_loss &= !attempt.accepts_loss;
         }
         if partition.open_log()?.holes().next().is_none() {
