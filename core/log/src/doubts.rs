@@ -31,6 +31,9 @@ pub(crate) struct Doubts {
     /// While the end is unconfirmed: the offset up to which the log was known to be durable.
     pub(crate) durable_end: Option<Offset>,
     pub(crate) unreplayed: Option<Unreplayed>,
+    /// The offsets whose leader epochs recovery has guessed. Only a replay corrects them, so they
+    /// outlast their holes.
+    guesses: Vec<Range<Offset>>,
     /// The offsets before the first segment that no file accounts for.
     pub(crate) unaccounted: Option<Range<Offset>>,
     /// The marker files that no longer apply.
@@ -122,20 +125,24 @@ impl Log {
     /// Whether only such a guess could tell if a log that ends at `end`, with a record of `epoch`,
     /// diverges from this one.
     pub fn can_only_guess(&self, epoch: LeaderEpoch, end: Offset) -> bool {
-        if self.doubts.unreplayed.is_none() {
-            return false;
+        let undeleted = self.doubts.guesses.iter().filter(|it| self.start < it.end);
+        // Intact batches decide for a log that ends before the guess.
+        let mut reached = undeleted.filter(|it| it.start < end);
+        reached.any(|it| it.end == self.epoch_end(epoch).1)
+    }
+
+    /// Notes the offsets whose epochs are a guess, once the log has opened.
+    pub(crate) fn note_guesses(&mut self) {
+        let mut adjacent = Offset(0)..Offset(0);
+        for hole in Vec::from_iter(self.holes()) {
+            adjacent = match adjacent.end == hole.start {
+                true => adjacent.start..hole.end,
+                false => hole,
+            };
+            if self.has_guessed_epochs_before(adjacent.end) {
+                self.doubts.guesses.push(adjacent.clone());
+            }
         }
-        let (_, epoch_end) = self.epoch_end(epoch);
-        let earlier = self.holes().take_while(|it| it.end <= epoch_end);
-        let adjacent = earlier.reduce(|all, next| match all.end == next.start {
-            true => all.start..next.end,
-            false => next,
-        });
-        adjacent.is_some_and(|hole| {
-            // Intact batches decide for a log that ends before the hole.
-            let ends_there = epoch_end == hole.end && hole.start < end;
-            ends_there && self.has_guessed_epochs_before(hole.end)
-        })
     }
 
     /// The log start offset to store. It is lower than the real one while that is in doubt.

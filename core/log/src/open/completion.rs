@@ -308,6 +308,7 @@ impl Opening {
         self.log.drop_markers_from(self.log.written);
         self.log.epochs.truncate_end(self.log.written);
         self.log.epochs.truncate_start(self.log.recorded_start());
+        self.log.note_guesses();
         self.adopt_segments();
         let end = self.log.written.0;
         self.log.modified |= self.recovers() || end > 0 && !self.log.snapshots.contains(&end);

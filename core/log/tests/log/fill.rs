@@ -215,6 +215,7 @@ fn guessed_epochs_need_an_anchor_and_are_corrected_by_the_replay() {
         }
         world.fill_from(&batches[1..]);
         assert_eq!(world.holes(), [], "the guess does not reject the batches");
+        assert!(world.log.can_only_guess(LeaderEpoch(1), Offset(4)));
         world.log.confirm_end();
         world.stop();
         // The node crashes after the replay, before the inventory has the right epochs.

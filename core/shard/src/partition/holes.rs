@@ -107,7 +107,8 @@ impl Partition {
     /// Whether a candidate stops waiting for replicas that respond to probes, but not to its
     /// repair.
     pub fn has_given_up_search(&self, waiver: Waiver) -> bool {
-        waiver != Waiver::None && self.failed_repair.is_some()
+        let is_current = self.failed_repair_in == self.metadata.leader_epoch;
+        waiver != Waiver::None && self.failed_repair.is_some() && is_current
     }
 
     /// Whether a hole is filled, but the log has not been opened again since.

@@ -188,6 +188,8 @@ pub(crate) struct Partition {
     pub searched_in: LeaderEpoch,
     /// Set once they have outlasted [`limits::REPAIR_ATTEMPTS`].
     pub failed_repair: Option<FailedRepair>,
+    /// The leader epoch in which the last of those attempts has started.
+    pub failed_repair_in: LeaderEpoch,
     /// Whether an operator has given up those that the next attempt cannot fill.
     pub accepts_loss: bool,
     /// Whether it is elected, and does not lead until silent replicas respond.
@@ -269,6 +271,7 @@ impl Partition {
             searched: None,
             searched_in: LeaderEpoch::NONE,
             failed_repair: None,
+            failed_repair_in: LeaderEpoch::NONE,
             accepts_loss: false,
             awaits_replicas: false,
             waived_in: None,

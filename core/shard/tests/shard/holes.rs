@@ -560,21 +560,24 @@ fn follower_tells_an_elected_replica_whether_a_hole_or_a_guess_stops_its_fetch()
 
 #[test]
 fn elected_replica_does_not_trust_the_search_that_it_has_made_as_a_follower() {
-    let (mut disk, cluster) = stopped(false);
-    flip(&mut disk, 1);
-    let inventory = ottla_log::inventory::FILE;
-    disk.media.unlink(inventory).expect("the inventory");
-    let mut world = start(disk, cluster, false);
-    let mut lagging = without(&[1, 2, 3, 4, 5, 6, 7, 8]);
-    world.serve(3, &[(2, &lagging), (3, &lagging)]);
-    assert_eq!(world.holes(), [(1, 2)]);
-    lagging.insert(1, intact()[&1].clone());
-    world.cluster.elect(1, 0, 1);
-    world.cluster.isr(1, 0, &[1]);
-    world.follow();
-    serve_in_doubt(&mut world, &lagging);
-    assert!(world.leads(), "{:?}", world.notes);
-    assert_eq!(world.batches("t-0"), intact());
+    for (is_waived, seconds) in [("false", 3), ("true", 20)] {
+        let (mut disk, mut cluster) = stopped(false);
+        cluster.config("t", "unclean.leader.election.enable", is_waived);
+        flip(&mut disk, 1);
+        let inventory = ottla_log::inventory::FILE;
+        disk.media.unlink(inventory).expect("the inventory");
+        let mut world = start(disk, cluster, false);
+        let mut lagging = without(&[1, 2, 3, 4, 5, 6, 7, 8]);
+        world.serve(seconds, &[(2, &lagging), (3, &lagging)]);
+        assert_eq!(world.holes(), [(1, 2)]);
+        lagging.insert(1, intact()[&1].clone());
+        world.cluster.elect(1, 0, 1);
+        world.cluster.isr(1, 0, &[1]);
+        world.follow();
+        serve_in_doubt(&mut world, &lagging);
+        assert!(world.leads(), "{:?}", world.notes);
+        assert_eq!(world.batches("t-0"), intact());
+    }
 }
 
 /// Both other nodes serve this replica. Nothing shows that its records were ever durable.

@@ -355,6 +355,7 @@ impl Repairer<'_> {
                     true => FailedRepair::Inconclusive,
                     false => FailedRepair::Unrepairable,
                 });
+                partition.failed_repair_in = running.leader_epoch;
                 if !std::mem::replace(&mut incident.needs_operator, true) && !is_given_up {
                     report_unrepairable(partition, attempt, fx);
                 }
