@@ -147,6 +147,10 @@ fn check_stopped(
         {
             continue;
         }
+        if scene.assignment(*partition).is_none() {
+            // A full disk can postpone the removal of a deleted topic until the next start.
+            continue;
+        }
         let start = starts.get(dir).copied().unwrap_or(0);
         let point = recovery_points.get(dir).copied();
         let ends = match point {
