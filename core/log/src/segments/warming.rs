@@ -372,6 +372,7 @@ impl Log {
         segment.push_time();
         if segment.size < scan.end() {
             self.suspect(Offset(warming.base));
+            segment.set_partial_times(true);
             keep_later_entries(&warming.opened.index, &mut segment, scan.end());
         }
         warming.stage = WarmingStage::Last;

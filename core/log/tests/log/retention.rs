@@ -3,7 +3,7 @@
 use ottla_log::{LogConfig, LogEvent, LogPhase, Start};
 use ottla_machine::{DiskOp, Fault, LeaderEpoch, Offset, Rng};
 
-use crate::harness::{World, empty, idempotent, now_at, plain, put};
+use crate::harness::{World, drop_file, empty, idempotent, now_at, plain, put};
 
 const CLEAN: Start = Start::Clean {
     log_start: Offset(0),
@@ -326,6 +326,34 @@ fn time_index_alone_does_not_cause_deletion() {
     retained(&mut world);
     assert_eq!(world.log.start_offset(), Offset(9));
     assert_eq!(world.contents().len(), 1);
+}
+
+#[test]
+fn time_index_that_has_skipped_a_corrupt_batch_does_not_outlast_its_repair() {
+    let mut world = filled(LogConfig {
+        retention_ms: 50_000,
+        ..LogConfig::default()
+    });
+    let path = "t-0/00000000000000000000.log";
+    let magic = 2 * plain(1, 100, 0).len() + 16;
+    // The first flip corrupts the first segment's newest batch. The second one stands for a repair
+    // in place, which a crash ends before it has removed the index.
+    for now in [1_000_000, 1_041_500] {
+        world.stop();
+        let mut disk = world.disk.killed();
+        let mut bytes = disk.bytes(path).expect("there").to_vec();
+        bytes[magic] ^= 4;
+        put(&mut disk, path, &bytes);
+        if now == 1_000_000 {
+            drop_file(&mut disk, "t-0/00000000000000000000.timeindex");
+        }
+        world = World::opened(disk, LogConfig::clone(&world.config), CLEAN, 1);
+        world.log.set_high_watermark(world.log.written());
+        world.now = now_at(now);
+        retained(&mut world);
+        retained(&mut world);
+        assert_eq!(world.log.start_offset(), Offset(0));
+    }
 }
 
 #[test]
