@@ -61,7 +61,8 @@ impl Consumer {
                 group.leave(cx, &mut self.assignment, "the consumer is closing");
             }
             group.poll(cx, &mut self.assignment);
-            self.awaits_poll |= group.is_suspended;
+            // While the member rejoins, each finished record is committed at once.
+            self.awaits_poll |= group.is_suspended || self.auto_commit && group.rejoins();
             if self.closed.is_none() {
                 self.closed.clone_from(&group.fatal);
             }
@@ -123,7 +124,6 @@ impl Consumer {
         }
         // Committing before a rebalance limits the duplicates if the partitions are then lost.
         let rejoins = self.group.as_ref().is_some_and(|it| it.rejoins());
-        self.awaits_poll |= rejoins;
         let next = cx.now.after_ms(cx.config.consumer.auto_commit_interval_ms);
         let is_due = cx.is_due(*self.commit_at.get_or_insert(next));
         if is_due {
