@@ -170,9 +170,11 @@ fn producers(
             known.1 = ottla_record::sequence_after(of.sequence, records - 1);
         }
     }
-    // Producer state outlives the batches that retention deletes.
+    // Producer state outlives the batches that retention deletes. An older snapshot can also
+    // restore an expired producer, whose last batch compaction has removed since.
+    let may_lack_batches = left.first != 0 || compacted && forgets;
     let unlogged = known.keys().find(|id| !last.contains_key(id));
-    if let Some(id) = unlogged.filter(|_| left.first == 0) {
+    if let Some(id) = unlogged.filter(|_| !may_lack_batches) {
         return fired!("{name}: producer {id} has state but no batch in the log");
     }
     for (id, last) in last {

@@ -57,10 +57,17 @@ pub(super) fn check(
         return Ok(());
     }
     let epochs = leader_epochs(&read("leader-epoch-checkpoint").unwrap_or_default());
+    let has_skipped_hole = names.iter().any(|it| it.ends_with(".unreplayed"));
     let mut producers = Producers::default();
     let mut end = start;
     for (base, name) in segments {
-        let mut batches = batches_of(&read(&name).unwrap_or_default());
+        let segment = read(&name).unwrap_or_default();
+        let mut batches = batches_of(&segment);
+        let parsed: usize = batches.iter().map(|it| it.header.size()).sum();
+        if has_skipped_hole && parsed < segment.len() {
+            // A torn write has left a hole, and the parser cannot reach the batches after it.
+            return Ok(());
+        }
         let next = batches.last().map_or(base, |it| it.header.next_offset());
         end = end.max(next);
         // A shutdown does not wait for the removal of such a segment and its files.
