@@ -35,7 +35,9 @@ impl Opening {
             let is_saved = scanning.resumed
                 && previous == LeaderEpoch::NONE
                 && self.log.epoch_at(base) != LeaderEpoch::NONE;
+            let previous_base = self.last_batch.replace(base);
             if self.epochs_known_to() <= base && !is_saved {
+                self.drop_raised_epoch(previous_base, epoch);
                 self.log.epochs.found(epoch, base);
             } else if self.marked_hole.is_some_and(|it| it <= first) {
                 self.log.epochs.found_in_filled_hole(epoch, first);
@@ -60,6 +62,23 @@ impl Opening {
             && header.next_offset() > log_start.0
         {
             out.push(LogEvent::Batch(bytes));
+        }
+    }
+
+    /// Forgets an unlisted epoch whose only batch is followed by one of a lower `epoch`. A flipped
+    /// bit has raised it, and it would hide all later epochs. The scrubber then repairs that batch.
+    fn drop_raised_epoch(&mut self, previous_base: Option<Offset>, epoch: LeaderEpoch) {
+        let Some(&(latest, start)) = self.log.epochs.known().entries().last() else {
+            return;
+        };
+        if latest <= epoch || previous_base != Some(start) {
+            return;
+        }
+        let is_listed = self.inventory.all_epochs().any(|it| it == (latest, start));
+        // Otherwise the later batch is the wrong one.
+        let fits_without_it = self.log.epoch_at(start.plus(-1)) <= epoch;
+        if !is_listed && fits_without_it {
+            self.log.epochs.truncate_end(start);
         }
     }
 

@@ -171,6 +171,8 @@ pub(crate) struct Opening {
     indexed_aborts: Vec<Aborted>,
     /// The offset in the marker of guessed leader epochs.
     marked_guess: Option<Offset>,
+    /// The base offset of the last batch that the scan has validated.
+    last_batch: Option<Offset>,
     /// The offset in the marker of a hole that an earlier recovery has skipped.
     marked_hole: Option<Offset>,
     /// Whether the scan has found invalid bytes that may be a torn write.
@@ -224,6 +226,7 @@ impl Opening {
             marked_end: None,
             indexed_aborts: Vec::new(),
             marked_guess: None,
+            last_batch: None,
             marked_hole: None,
             doubts_end: false,
             lost_end: None,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::LogConfig;
 use ottla_machine::{Offset, Rng};
+use ottla_record::Header;
 use ottla_testdisk::{Disk, sample, seed};
 
 use crate::harness::{World, drop_file, plain, strays};
@@ -202,8 +203,22 @@ impl Case {
             let around = self.batches.get(nth.saturating_sub(1)..nth + 2);
             let is_outlier = nth > 0 && around.is_some_and(|it| key(&it[0]) == key(&it[2]));
             let listed = self.checkpoints.inventory.as_ref().map_or(0, |it| it.end.0);
-            !is_outlier && listed <= self.batches[nth].header.base_offset
+            let is_unlisted = |nth: usize| listed <= self.batches[nth].header.base_offset;
+            !is_outlier && is_unlisted(nth) || self.frames_predecessor(nth) && is_unlisted(nth - 1)
         })
+    }
+
+    /// Whether the flip has made an outlier of the previous batch too. In the epochs 0, 1, 0, 1,
+    /// either of the inner two may be the wrong one.
+    fn frames_predecessor(&self, nth: usize) -> bool {
+        let Some([before, previous, flipped]) = self.batches[..=nth].last_chunk() else {
+            return false;
+        };
+        let file = self.disk.bytes(&path(flipped.segment, "log"));
+        let file = file.expect("the flip is the only fault");
+        let header = Header::parse(&file[flipped.position..]).expect("a header");
+        let epoch = before.header.partition_leader_epoch;
+        epoch == header.partition_leader_epoch && epoch != previous.header.partition_leader_epoch
     }
 
     fn check_batch(&self, nth: usize, world: &World, outcome: &Outcome) {
