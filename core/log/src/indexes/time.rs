@@ -11,55 +11,44 @@ pub(crate) const TIME_ENTRY: usize = 12;
 
 /// An in-memory time index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TimeIndex {
-    entries: Vec<(i64, u32)>,
-    /// Whether the scan that built it has skipped batches, whose timestamps may be the newest.
-    pub(crate) is_partial: bool,
-}
+pub(crate) struct TimeIndex(Vec<(i64, u32)>);
 
 impl TimeIndex {
     /// Adds an entry if `timestamp` is larger than that of the last entry.
     pub(crate) fn push(&mut self, timestamp: i64, relative: u32) {
-        let (newest, last) = self.entries.last().copied().unwrap_or((-1, 0));
+        let (newest, last) = self.0.last().copied().unwrap_or((-1, 0));
         if timestamp > newest {
             assert!(
-                self.entries.is_empty() || relative > last,
+                self.0.is_empty() || relative > last,
                 "increasing entries: ({timestamp}, {relative}) after ({newest}, {last})"
             );
-            self.entries.push((timestamp, relative));
+            self.0.push((timestamp, relative));
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+        self.0.len()
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (i64, u32)> {
-        self.entries.iter().copied()
+        self.0.iter().copied()
     }
 
     pub(crate) fn last(&self) -> Option<(i64, u32)> {
-        self.entries.last().copied()
+        self.0.last().copied()
     }
 
     /// The relative offset from which to search for `timestamp`. All batches before the one that
     /// ends at this offset are older than `timestamp`.
     pub(crate) fn floor(&self, timestamp: i64) -> u32 {
         // An entry with exactly this timestamp points to the first batch that has it.
-        let after = self
-            .entries
-            .partition_point(|(newest, _)| *newest <= timestamp);
-        after.checked_sub(1).map_or(0, |at| self.entries[at].1)
+        let after = self.0.partition_point(|(newest, _)| *newest <= timestamp);
+        after.checked_sub(1).map_or(0, |at| self.0[at].1)
     }
 
-    /// The file of a partial index is empty, so that it is rebuilt. It could otherwise outlast a
-    /// repair, and retention would delete the repaired records early.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        if self.is_partial {
-            return Vec::new();
-        }
-        let mut out = Vec::with_capacity(self.entries.len() * TIME_ENTRY);
-        for (timestamp, relative) in &self.entries {
+        let mut out = Vec::with_capacity(self.0.len() * TIME_ENTRY);
+        for (timestamp, relative) in &self.0 {
             out.extend_from_slice(&timestamp.to_be_bytes());
             out.extend_from_slice(&relative.to_be_bytes());
         }
@@ -76,8 +65,7 @@ impl TimeIndex {
         let used = entries.iter().rposition(|entry| entry != &[0; TIME_ENTRY]);
         // A file with a single all-zero entry is valid: it has timestamp 0 at the base offset.
         let used = used.map_or(usize::from(entries.len() == 1), |at| at + 1);
-        let mut index = TimeIndex::default();
-        index.entries.reserve_exact(used);
+        let mut index = TimeIndex(Vec::with_capacity(used));
         for entry in &entries[..used] {
             let [a, b, c, d, e, f, g, h, i, j, k, l] = *entry;
             let timestamp = i64::from_be_bytes([a, b, c, d, e, f, g, h]);
@@ -88,7 +76,7 @@ impl TimeIndex {
             if !rises || relative > i32::MAX as u32 {
                 return None;
             }
-            index.entries.push((timestamp, relative));
+            index.0.push((timestamp, relative));
         }
         Some(index)
     }

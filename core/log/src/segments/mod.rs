@@ -194,14 +194,6 @@ impl Segment {
         self.allocated = self.size;
         self.end = hole.offsets.end;
         self.corrupt.push(hole);
-        self.set_partial_times(true);
-    }
-
-    /// Notes whether a scan has skipped some of the timestamps.
-    pub(crate) fn set_partial_times(&mut self, is_partial: bool) {
-        if let Some(opened) = &mut self.opened {
-            opened.times.is_partial = is_partial;
-        }
     }
 
     /// Removes the holes from the position `at` on. No batch may follow them.
@@ -210,7 +202,6 @@ impl Segment {
             self.since -= hole.size();
             self.size = hole.bytes.start;
             self.end = hole.offsets.start;
-            self.set_partial_times(!self.corrupt.is_empty());
         }
     }
 

@@ -38,6 +38,8 @@ const LEAST_REST: Nanos = 3 * SECOND;
 pub struct LogFiles {
     /// The logs that each node's current process has opened.
     opened: [BTreeSet<Partition>; MAX_NODES],
+    /// Those that it has begun to remove since. A full disk can make their files outlast it.
+    leaving: [BTreeSet<Partition>; MAX_NODES],
     /// The replicas that waited to be reopened for a truncation after each node's last turn.
     truncating: [Vec<Partition>; MAX_NODES],
     /// The files that each node had yet to remove when the clients became idle, by raw path.
@@ -49,6 +51,7 @@ impl Oracle for LogFiles {
         match seen {
             Seen::Died { how, .. } => {
                 let opened = std::mem::take(&mut self.opened[index(scene.node)]);
+                let opened = &opened - &std::mem::take(&mut self.leaving[index(scene.node)]);
                 if **how == (Death::Stopped { clean: true }) {
                     return check_stopped(scene, &opened, &self.truncating[index(scene.node)]);
                 }
@@ -68,6 +71,14 @@ impl Oracle for LogFiles {
         let partitions = replicas.iter().map(|it| it.partition);
         self.opened[index(scene.node)].extend(partitions);
         if let Some(broker) = scene.broker {
+            let leaving = &mut self.leaving[index(scene.node)];
+            for replica in broker.logs() {
+                if replica.leaving {
+                    leaving.insert(Partition::of(&replica));
+                } else if replica.is_open() && !leaving.is_empty() {
+                    leaving.remove(&Partition::of(&replica));
+                }
+            }
             let truncating = broker
                 .logs()
                 .filter(|it| it.truncating && it.phase.is_none());
@@ -145,10 +156,6 @@ fn check_stopped(
         if media.dirs_with(dir).count() != 1
             || on_disk::topic_id(media, dir) != Some(partition.topic)
         {
-            continue;
-        }
-        if scene.assignment(*partition).is_none() {
-            // A full disk can postpone the removal of a deleted topic until the next start.
             continue;
         }
         let start = starts.get(dir).copied().unwrap_or(0);
