@@ -563,5 +563,8 @@ impl Log {
 /// The time from which a segment's age counts.
 fn newest_time(segment: &Segment) -> Option<i64> {
     let newest = segment.newest.map(|newest| newest.timestamp);
-    newest.or(segment.first_seen_ms)
+    match segment.lacks_times {
+        true => newest.max(segment.first_seen_ms),
+        false => newest.or(segment.first_seen_ms),
+    }
 }

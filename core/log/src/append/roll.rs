@@ -224,7 +224,12 @@ impl Log {
         let Some(opened) = &segment.opened else {
             return;
         };
-        let (index, times) = (opened.index.to_bytes(), opened.times.to_bytes());
+        let index = opened.index.to_bytes();
+        let times = match segment.lacks_times {
+            // An empty one is rebuilt. Retention would trust a partial one after a restart.
+            true => Vec::new(),
+            false => opened.times.to_bytes(),
+        };
         let aborted = self.aborted.to_bytes(Offset(base), segment.end);
         self.rewrites
             .push(Purpose::Index(base), name(base, "index"), index);

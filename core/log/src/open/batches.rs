@@ -35,9 +35,10 @@ impl Opening {
             let is_saved = scanning.resumed
                 && previous == LeaderEpoch::NONE
                 && self.log.epoch_at(base) != LeaderEpoch::NONE;
-            let previous_base = self.last_batch.replace(base);
+            let [_, older, newer] = self.recent_batches;
+            self.recent_batches = [older, newer, Some((epoch, base))];
             if self.epochs_known_to() <= base && !is_saved {
-                self.drop_raised_epoch(previous_base, epoch);
+                self.drop_raised_epoch();
                 self.log.epochs.found(epoch, base);
             } else if self.marked_hole.is_some_and(|it| it <= first) {
                 self.log.epochs.found_in_filled_hole(epoch, first);
@@ -65,20 +66,21 @@ impl Opening {
         }
     }
 
-    /// Forgets an unlisted epoch whose only batch is followed by one of a lower `epoch`. A flipped
-    /// bit has raised it, and it would hide all later epochs. The scrubber then repairs that batch.
-    fn drop_raised_epoch(&mut self, previous_base: Option<Offset>, epoch: LeaderEpoch) {
-        let Some(&(latest, start)) = self.log.epochs.known().entries().last() else {
+    /// Forgets an unlisted epoch whose only batch is followed by two of lower epochs. A flipped bit
+    /// has raised it, and it would hide all later epochs. The scrubber then repairs that batch.
+    fn drop_raised_epoch(&mut self) {
+        let [Some(raised), Some((next, next_base)), Some((last, _))] = self.recent_batches else {
             return;
         };
-        if latest <= epoch || previous_base != Some(start) {
+        let (epoch, start) = raised;
+        // A single lower epoch may be the flipped one.
+        if epoch <= next.max(last) || self.log.epochs.known().entries().last() != Some(&raised) {
             return;
         }
-        let is_listed = self.inventory.all_epochs().any(|it| it == (latest, start));
-        // Otherwise the later batch is the wrong one.
-        let fits_without_it = self.log.epoch_at(start.plus(-1)) <= epoch;
-        if !is_listed && fits_without_it {
+        let is_listed = self.inventory.all_epochs().any(|it| it == raised);
+        if !is_listed && self.epochs_known_to() <= next_base {
             self.log.epochs.truncate_end(start);
+            self.log.epochs.found(next, next_base);
         }
     }
 

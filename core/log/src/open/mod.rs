@@ -171,8 +171,8 @@ pub(crate) struct Opening {
     indexed_aborts: Vec<Aborted>,
     /// The offset in the marker of guessed leader epochs.
     marked_guess: Option<Offset>,
-    /// The base offset of the last batch that the scan has validated.
-    last_batch: Option<Offset>,
+    /// The leader epochs and base offsets of the last batches that the scan has validated.
+    recent_batches: [Option<(LeaderEpoch, Offset)>; 3],
     /// The offset in the marker of a hole that an earlier recovery has skipped.
     marked_hole: Option<Offset>,
     /// Whether the scan has found invalid bytes that may be a torn write.
@@ -226,7 +226,7 @@ impl Opening {
             marked_end: None,
             indexed_aborts: Vec::new(),
             marked_guess: None,
-            last_batch: None,
+            recent_batches: [None; 3],
             marked_hole: None,
             doubts_end: false,
             lost_end: None,

@@ -1,10 +1,10 @@
 //! Adopts a sealed segment's repaired file, which the owner has made durable.
 //!
 //! ```text
-//! RemovingIndex -> [Renaming] -> SyncingName -> (done; the segment is warmed and verified again)
+//! RemovingTimes -> RemovingIndex -> [Renaming] -> SyncingName -> (warmed and verified again)
 //! ```
 //!
-//! The old index lacks the new batches, and later ones may have moved, so it is removed first.
+//! The old indexes may lack the new batches, and later ones may have moved, so both go first.
 //!
 //! Invariants:
 //! - Atomic replacement: a crash leaves the old file or the complete copy.
@@ -31,6 +31,7 @@ pub struct Patched {
 
 #[derive(Clone, Copy, Debug)]
 enum ReplacementStep {
+    RemovingTimes,
     RemovingIndex,
     Renaming,
     SyncingName,
@@ -71,7 +72,7 @@ impl Log {
         let replacement = Replacement {
             file,
             patched: patched.clone(),
-            step: ReplacementStep::RemovingIndex,
+            step: ReplacementStep::RemovingTimes,
         };
         self.issue_replacement_step(Box::new(replacement), fx);
         true
@@ -90,6 +91,10 @@ impl Log {
     fn issue_replacement_step(&mut self, replacement: Box<Replacement>, fx: &mut impl Emit) {
         let file = replacement.file;
         let op = match replacement.step {
+            ReplacementStep::RemovingTimes => DiskOp::Remove {
+                dir: file.dir,
+                name: name(file.base.0, "timeindex"),
+            },
             ReplacementStep::RemovingIndex => DiskOp::Remove {
                 dir: file.dir,
                 name: name(file.base.0, "index"),
@@ -116,6 +121,7 @@ impl Log {
             (_, Err(fault @ Fault::Broken)) => {
                 return self.offline(fault, "replacing a corrupt segment", out);
             }
+            (ReplacementStep::RemovingTimes, Ok(_)) => ReplacementStep::RemovingIndex,
             (ReplacementStep::RemovingIndex, Ok(_)) if replacement.patched.is_copy => {
                 ReplacementStep::Renaming
             }

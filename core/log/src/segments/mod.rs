@@ -70,6 +70,9 @@ pub(crate) struct Segment {
     /// `None` if the segment has no timestamps or they have not been read.
     pub(crate) newest: Option<Newest>,
     pub(crate) certainty: Certainty,
+    /// Whether the last rebuild of the indexes has stopped at corruption, so that the newest
+    /// timestamp may be too old.
+    pub(crate) lacks_times: bool,
     /// The time at which retention first saw the segment at its current size. It determines the age
     /// of a segment without timestamps.
     pub(crate) first_seen_ms: Option<i64>,
@@ -98,6 +101,7 @@ impl Segment {
             size,
             newest: None,
             certainty: Certainty::Unknown,
+            lacks_times: false,
             first_seen_ms: None,
             dirty_since_ms: None,
             first_timestamp: None,

@@ -372,7 +372,7 @@ impl Log {
         segment.push_time();
         if segment.size < scan.end() {
             self.suspect(Offset(warming.base));
-            segment.set_partial_times(true);
+            segment.lacks_times = true;
             keep_later_entries(&warming.opened.index, &mut segment, scan.end());
         }
         warming.stage = WarmingStage::Last;
@@ -415,6 +415,7 @@ impl Log {
             let whole = segment.size == end;
             if whole || sealed {
                 segment.newest = rebuilt.newest;
+                segment.lacks_times = rebuilt.lacks_times;
             }
             if whole {
                 segment.certainty = Certainty::Proved;

@@ -329,27 +329,27 @@ fn time_index_alone_does_not_cause_deletion() {
 }
 
 #[test]
-fn time_index_that_has_skipped_a_corrupt_batch_does_not_outlast_its_repair() {
+fn time_index_that_stops_at_a_corrupt_batch_deletes_nothing_early() {
     let mut world = filled(LogConfig {
         retention_ms: 50_000,
         ..LogConfig::default()
     });
     let path = "t-0/00000000000000000000.log";
-    let magic = 2 * plain(1, 100, 0).len() + 16;
-    // The first flip corrupts the first segment's newest batch. The second one stands for a repair
+    let magic = plain(1, 100, 0).len() + 16;
+    // The first flip hides the first segment's two newest batches. The second one stands for a repair
     // in place, which a crash ends before it has removed the index.
-    for now in [1_000_000, 1_041_500] {
+    for is_repaired in [false, true] {
         world.stop();
         let mut disk = world.disk.killed();
         let mut bytes = disk.bytes(path).expect("there").to_vec();
         bytes[magic] ^= 4;
         put(&mut disk, path, &bytes);
-        if now == 1_000_000 {
+        if !is_repaired {
             drop_file(&mut disk, "t-0/00000000000000000000.timeindex");
         }
         world = World::opened(disk, LogConfig::clone(&world.config), CLEAN, 1);
         world.log.set_high_watermark(world.log.written());
-        world.now = now_at(now);
+        world.now = now_at(1_041_500);
         retained(&mut world);
         retained(&mut world);
         assert_eq!(world.log.start_offset(), Offset(0));
