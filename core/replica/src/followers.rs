@@ -86,6 +86,13 @@ impl Followers {
         }
     }
 
+    /// Voids the promises of the offsets from `from` on, which the leader has rolled back.
+    pub fn on_undone(&mut self, from: Offset) {
+        for follower in self.known.values_mut() {
+            follower.promised = follower.promised.min(from);
+        }
+    }
+
     /// Records a follower's log start offset.
     pub fn on_log_start(&mut self, node: NodeId, log_start: Offset) {
         if let Some(follower) = self.known.get_mut(node) {

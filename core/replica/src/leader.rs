@@ -445,6 +445,13 @@ impl Leader {
     /// Handles a rollback from `from` on, which may include records fetched before this term.
     pub(crate) fn on_undone(&mut self, from: Offset) {
         self.start = self.start.min(from);
+        // A follower may have promised those records. It truncates them, and new ones take their
+        // offsets.
+        let joining = self.joining.values_mut().map(|(to, _)| to);
+        for promised in self.promised.values_mut().chain(joining) {
+            *promised = from.min(*promised);
+        }
+        self.followers.on_undone(from);
     }
 
     /// Whether an earlier leader may have committed records above this high watermark.
@@ -599,6 +606,17 @@ mod tests {
         assert!(!leader.on_promise(NodeId(9), Offset(500)));
         assert_eq!(leader.high_watermark(), Offset(90));
         leader.check();
+    }
+
+    #[test]
+    fn promise_of_an_undone_record_does_not_commit_its_replacement() {
+        let mut leader = Leader::begin(Time::ZERO, term(&[1, 2], 2), Offset(4), Offset(5));
+        leader.on_fetch(Time(1), follower(2, 7), Offset(5), Offset(5));
+        leader.on_undone(Offset(4));
+        assert!(!leader.on_promise(NodeId(1), Offset(5)));
+        leader.update(next_term(&[1, 2], 2));
+        leader.check_term(&next_term(&[1, 2], 2));
+        assert!(leader.on_fetch(Time(2), follower(2, 7), Offset(5), Offset(5)));
     }
 
     #[test]
