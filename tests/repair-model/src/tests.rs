@@ -228,7 +228,7 @@ fn each_rule_is_needed() {
         (Omission::Certainty, TWO_FAULTS, OVERLOOKED),
         (Omission::InventoryLimit, POWER_LOSSES, STUCK),
         (Omission::EpochStart, torn, OVERLOOKED),
-        (Omission::GuessCheck, LOST_INVENTORY, DELETED),
+        (Omission::GuessCheck, torn_without_inventory, DELETED),
         (Omission::OverlookedCopies, torn_without_inventory, DELETED),
         (Omission::Handover, ONE_FAULT, STUCK),
     ] {
