@@ -187,6 +187,7 @@ impl Log {
                 sometimes!(fx, "retention deleted an entire log");
                 // The active segment must be sealed before it can be deleted.
                 self.writer.roll_wanted |= self.queue.batches.is_empty();
+                self.writer.retention_rolls_at = Some(self.written);
                 expired.waits = true;
                 break;
             }
@@ -287,6 +288,7 @@ impl Log {
         }
         // Rolling a segment writes a snapshot.
         self.writer.roll_wanted |= !empty;
+        self.writer.retention_rolls_at = Some(self.written);
     }
 
     /// Starts verifying a segment's newest timestamp by finding the batch that has it.

@@ -64,6 +64,8 @@ pub(crate) struct Writer {
     pub(crate) stale_indexes: Vec<Name>,
     /// Whether to roll the active segment without an append, so that it can be deleted.
     pub(crate) roll_wanted: bool,
+    /// The offset at which retention has last asked for that.
+    pub(crate) retention_rolls_at: Option<Offset>,
     /// Whether the pending appends have stopped waiting for the inventory.
     pub(crate) gives_up: bool,
     /// Files with writes that may not have been synced, oldest first.
@@ -76,6 +78,7 @@ impl Default for Writer {
             step: WriteStep::Idle,
             stale_indexes: Vec::new(),
             roll_wanted: false,
+            retention_rolls_at: None,
             gives_up: false,
             unsynced: SmallVec::new(),
         }
@@ -153,6 +156,10 @@ impl Log {
             return self.on_out_of_resources(fx, out);
         }
         if let WriteStep::Listing(base) = self.writer.step {
+            // The owner stores no inventory for a closing log.
+            if self.is_replicated && self.must_list_first_segment() && self.is_active_unlisted() {
+                return self.on_out_of_resources(fx, out);
+            }
             return self.create_segment(base, fx);
         }
         if self.write_needs_inventory() {
@@ -341,7 +348,7 @@ impl Log {
         self.on_allocated(file, to, true);
     }
 
-    /// Handles a lack of disk space or file descriptors while preparing the next write.
+    /// Handles a lack of disk space, file descriptors or an inventory before the next write.
     fn on_out_of_resources(&mut self, fx: &mut impl Emit, out: &mut Vec<LogEvent>) {
         self.writer.step = WriteStep::Idle;
         self.undo_pending_writes(fx, out);

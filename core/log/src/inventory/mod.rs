@@ -13,7 +13,7 @@
 //!   inventory ends beyond it. Recovery would take the new records for durable, and not sync them.
 //! - Listed before sealed: an open compacted log rolls only once every stored inventory has the
 //!   size of its active segment. Nothing else tells the loss of a sealed one from compaction. The
-//!   same holds for a tiered log until its first segment is listed.
+//!   same holds for a tiered or replicated log until its first segment is listed.
 
 mod file;
 
@@ -74,6 +74,8 @@ pub struct Pins {
     end: Offset,
     /// Recovery would notice the loss of a segment that ends at or before this offset.
     listed_to: Offset,
+    /// Recovery would notice the loss of an entire segment with this base offset or a lower one.
+    last_listed: Offset,
     /// The latest leader epoch and its start offset, if all stored inventories have the same.
     latest_epoch: Option<(LeaderEpoch, Offset)>,
 }
@@ -90,6 +92,7 @@ impl Pins {
             unchanged_from: base,
             end: Offset(0),
             listed_to: base,
+            last_listed: base,
             latest_epoch: None,
         }
     }
@@ -99,6 +102,7 @@ impl Pins {
     pub fn or_unlisted(self) -> Pins {
         Pins {
             listed_to: Offset(0),
+            last_listed: Offset(-1),
             latest_epoch: None,
             ..self
         }
@@ -126,6 +130,7 @@ impl Pins {
             unchanged_from: self.unchanged_from.min(other.unchanged_from),
             end: self.end.max(other.end),
             listed_to: self.listed_to.min(other.listed_to),
+            last_listed: self.last_listed.min(other.last_listed),
             latest_epoch: (self.latest_epoch).filter(|it| Some(*it) == other.latest_epoch),
         }
     }
@@ -149,6 +154,7 @@ impl Inventory {
             unchanged_from: base_of(self.segments.iter().find(|it| it.bytes > 0)),
             end: self.end,
             listed_to: base_of(inexact).min(self.end),
+            last_listed: self.segments.last().map_or(Offset(-1), |it| it.base),
             latest_epoch: self.all_epochs().next_back(),
         }
     }
@@ -240,9 +246,12 @@ impl Log {
         }
     }
 
-    /// Pins further segments, because the owner is about to store an inventory.
+    /// Pins further segments, because the owner is about to store an inventory. `pins` also covers
+    /// the stored ones.
     pub fn pin(&mut self, pins: Pins) {
         self.pins = self.pins.union(pins);
+        // A log that never waits is not unpinned, and would sync at its first roll.
+        self.pins.last_listed = pins.last_listed;
     }
 
     /// Replaces the pins with those of the stored inventories, and resumes deletions.
@@ -260,7 +269,7 @@ impl Log {
 
     pub(crate) fn write_waits_for_inventory(&self) -> bool {
         let waits = match self.writer.step {
-            WriteStep::Listing(_) => self.is_active_unlisted(),
+            WriteStep::Listing(_) => self.could_hide_lost_segment() && self.is_active_unlisted(),
             WriteStep::Idle => self.write_needs_inventory(),
             _ => false,
         };
@@ -296,8 +305,17 @@ impl Log {
     /// Whether the loss of a segment that is sealed now could pass for compaction, or for the local
     /// retention of a tiered log. A listed first segment rules out the latter.
     pub(crate) fn could_hide_lost_segment(&self) -> bool {
-        let is_first_unlisted = self.pins.listed_to <= self.start;
-        self.config.compact || self.config.tiered && is_first_unlisted
+        self.config.compact || self.must_list_first_segment()
+    }
+
+    /// Whether a roll would leave the first segment unlisted, although it may have another copy.
+    pub(crate) fn must_list_first_segment(&self) -> bool {
+        // A replicated topic may become tiered before the loss is noticed. Its retention does not
+        // wait, because a full disk may have no space for an inventory until it has deleted.
+        let is_for_retention = self.writer.retention_rolls_at == Some(self.written);
+        let may_have_copy = self.config.tiered || self.is_replicated && !is_for_retention;
+        let first = self.segments.values().find(|it| self.start < it.end);
+        may_have_copy && first.is_some_and(|it| self.pins.last_listed.0 < it.base)
     }
 
     /// Whether only a new inventory would have the size of the flushed active segment.

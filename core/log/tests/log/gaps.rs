@@ -202,21 +202,66 @@ fn loss_from_before_the_topic_was_compacted_is_a_hole() {
 }
 
 #[test]
-fn tiered_log_waits_for_the_inventory_only_at_its_first_roll() {
+fn tiered_or_replicated_log_waits_for_the_inventory_only_at_its_first_roll() {
+    for is_tiered in [true, false] {
+        let (mut world, mut checkpoints) = waiting_at_first_roll(is_tiered);
+        list(&mut world, &mut checkpoints);
+        assert_eq!(world.log.written(), Offset(6));
+        let mut disk = world.disk.killed();
+        drop_segment(&mut disk, 0);
+        checkpoints.config.tiered = true;
+        assert_eq!(checkpoints.open(disk, 2).holes(), [(0, 2)]);
+    }
+}
+
+#[test]
+fn closing_replicated_log_does_not_seal_an_unlisted_segment() {
+    let (mut world, _) = waiting_at_first_roll(false);
+    world.stop();
+    assert_eq!(world.log.written(), Offset(2));
+}
+
+#[test]
+fn retention_deletes_an_unlisted_segment_of_a_replicated_log() {
+    let (mut world, _) = waiting_at_first_roll(false);
+    world.log.on_inventory_rejected();
+    world.run();
+    world.log.set_high_watermark(Offset(2));
+    // The first check rolls, and the second one deletes.
+    (0..2).for_each(|_| crate::retention::retained(&mut world));
+    assert_eq!(world.log.start_offset(), Offset(2));
+}
+
+#[test]
+fn replicated_log_rolls_at_once_if_its_growing_first_segment_is_listed() {
+    let (mut world, _) = waiting_at_first_roll(false);
+    let mut inventory = world.log.inventory();
+    inventory.segments[0].bytes = 1;
+    world.log.on_inventory_rejected();
+    world.run();
+    world.log.pin(inventory.pins());
+    copy(&mut world, [2, 4]);
+    assert_eq!(world.log.written(), Offset(6));
+}
+
+/// A tiered log, or else a replicated one, that has written one of three segments.
+fn waiting_at_first_roll(is_tiered: bool) -> (World, Checkpoints) {
     let mut world = World::new(LogConfig {
         segment_bytes: plain(2, 40, 999_000).len() as u64,
-        tiered: true,
+        tiered: is_tiered,
+        retention_bytes: 0,
         ..LogConfig::default()
     });
     let mut checkpoints = Checkpoints::of(&world);
     list(&mut world, &mut checkpoints);
+    world.log.set_replicated(!is_tiered);
     copy(&mut world, [0, 2, 4]);
+    if !is_tiered {
+        // The first batch waits until its leader epoch is listed.
+        list(&mut world, &mut checkpoints);
+    }
     assert_eq!(world.log.written(), Offset(2));
-    list(&mut world, &mut checkpoints);
-    assert_eq!(world.log.written(), Offset(6));
-    let mut disk = world.disk.killed();
-    drop_segment(&mut disk, 0);
-    assert_eq!(checkpoints.open(disk, 2).holes(), [(0, 2)]);
+    (world, checkpoints)
 }
 
 #[test]

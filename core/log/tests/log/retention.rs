@@ -37,7 +37,7 @@ fn segments(world: &World) -> Vec<String> {
     names.filter(|name| name.ends_with(".log")).collect()
 }
 
-fn retained(world: &mut World) {
+pub fn retained(world: &mut World) {
     world
         .log
         .retain(world.now, &mut world.fx, &mut world.events);
