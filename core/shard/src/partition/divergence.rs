@@ -10,6 +10,7 @@
 use ottla_log::Log;
 use ottla_machine::{LeaderEpoch, Level, Offset, plant, sometimes};
 use ottla_protocol::ErrorCode;
+use ottla_record::Header;
 use ottla_replica::Replica;
 
 use super::Partition;
@@ -149,6 +150,19 @@ pub(crate) fn truncation_target(
         true => TruncationTarget::RestartAt(end.min(log.start_offset())),
         false => TruncationTarget::EndAt(end),
     })
+}
+
+/// Decides whether a follower restarts, because it ends at the leader's log start offset, which is
+/// inside a batch. The leader has deleted the epochs that would show the divergence.
+pub(crate) fn restart_inside_batch(log: &Log, part: &Fetched) -> Option<TruncationTarget> {
+    let end = log.assigned();
+    let first = Header::parse(&part.records).ok()?;
+    let is_inside = end == part.log_start && first.base_offset < end.0;
+    // A log without a segment accepts that batch, and so does one that has rolled for it.
+    let is_blocked = log
+        .segment_base(end)
+        .is_some_and(|base| 0 < log.size() || first.base_offset < base.0);
+    (is_inside && is_blocked).then_some(TruncationTarget::RestartAt(end))
 }
 
 /// The end of the prefix that a follower shares with a leader whose `epoch` ends at `end`. The

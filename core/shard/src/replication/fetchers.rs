@@ -37,7 +37,7 @@ use ottla_record::Batches;
 use ottla_replica::Replica;
 
 use crate::log_dirs::log_dir::{LogDir, LogDirs};
-use crate::partition::divergence::truncation_target;
+use crate::partition::divergence::{restart_inside_batch, truncation_target};
 use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Partitions};
 use crate::state::operations::Operations;
@@ -440,6 +440,9 @@ impl Fetchers {
             return Some((slot, FetchAction::Truncate(target)));
         }
         partition.refused_truncation_in = None;
+        if let Some(target) = restart_inside_batch(partition.open_log()?, &part) {
+            return Some((slot, FetchAction::Truncate(target)));
+        }
         let fetcher = self.by_key.get_mut(&key)?;
         let is_at_end = part.records.is_empty();
         let records = fetcher.admit(&mut part.records, limits::FETCHED_BATCHES.of(fx.switch()));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_machine::Offset;
-use ottla_shard::ShardCommand;
+use ottla_shard::{Fetched, ShardCommand};
 
 use crate::replication::{answer, following_in_small_segments, give, led};
 use crate::world::{Setting, World};
@@ -58,4 +58,25 @@ fn follower_reports_its_leaders_start_once_it_is_durable() {
         assert!(recovered >= reported, "{turns} turns");
     }
     assert_eq!(has_reported.last(), Some(&Offset(2)));
+}
+
+#[test]
+fn diverged_follower_restarts_if_it_ends_at_a_log_start_inside_a_batch() {
+    // The follower learns of the log start offset with that batch, or before it.
+    for knows_start in [false, true] {
+        let mut world = following_in_small_segments(1);
+        give(&mut world, 0, |it| it.records = led(0, 0, &["x", "y"]));
+        let trim = |it: &mut Fetched| (it.log_start, it.high_watermark) = (Offset(2), Offset(4));
+        if knows_start {
+            give(&mut world, 2, trim);
+        }
+        for _ in 0..2 {
+            give(&mut world, 2, |it| {
+                trim(it);
+                it.records = led(1, 1, &["b", "c", "d"]);
+            });
+        }
+        let logs = world.shard.logs().map(|it| it.log_start..it.assigned);
+        assert_eq!(Vec::from_iter(logs), [Offset(2)..Offset(4)]);
+    }
 }
