@@ -143,10 +143,14 @@ impl DirectoryCopy {
     ) -> CopyProgress {
         let output = match result {
             Ok(output) => output,
-            // Retention deleted the file.
-            Err(Fault::Gone) if matches!(self.step, CopyStep::OpeningFrom(_)) => {
-                return self.next_file(names);
-            }
+            Err(Fault::Gone) => match &self.step {
+                CopyStep::OpeningFrom(part) if self.may_vanish(part) => {
+                    return self.next_file(names);
+                }
+                // The driver may reopen a file for a read. The last pass removes a partial copy.
+                CopyStep::Reading(_) if !self.closed => DiskOutput::Read(Bytes::new()),
+                _ => return CopyProgress::Failed(Fault::Gone),
+            },
             Err(fault) => return CopyProgress::Failed(fault),
         };
         let mut written = 0;
@@ -189,6 +193,14 @@ impl DirectoryCopy {
             (CopyStep::Listing, _) => return CopyProgress::Failed(Fault::Broken),
         };
         CopyProgress::Next(next, written)
+    }
+
+    /// Whether the node itself may have removed the file. A closed log may still be removing an old
+    /// snapshot or marker, but no segment.
+    fn may_vanish(&self, part: &FileCopy) -> bool {
+        let name = part.name.as_str();
+        let is_needed = name.ends_with(".log") || name.ends_with(".txnindex");
+        !self.closed || !is_needed
     }
 
     /// Selects the files of this pass, and the position at which each resumes.
@@ -314,4 +326,46 @@ fn segments<'a>(
 /// The base offset in a file name, which all files of a segment share.
 fn base(name: &Name) -> &str {
     name.as_str().split('.').next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs a pass over a directory with these segments, whose reads find no file.
+    fn pass(copy: &mut DirectoryCopy, closed: bool, listed: &[&str]) -> (Vec<Name>, CopyProgress) {
+        let entry = |name: &&str| DirEntry {
+            name: Name::new(name).unwrap(),
+            kind: Kind::File,
+            len: 10,
+        };
+        let (mut removed, mut op) = (Vec::new(), copy.next_pass(closed));
+        loop {
+            let result = match op {
+                DiskOp::List { .. } => Ok(DiskOutput::Listed(listed.iter().map(entry).collect())),
+                DiskOp::Read { .. } => Err(Fault::Gone),
+                DiskOp::Remove { name, .. } => {
+                    removed.push(name);
+                    Ok(DiskOutput::Done)
+                }
+                _ => Ok(DiskOutput::Done),
+            };
+            match copy.on_done(result, (Offset(9), 0), &mut Names::new(1)) {
+                CopyProgress::Next(next, _) => op = next,
+                end => return (removed, end),
+            }
+        }
+    }
+
+    #[test]
+    fn file_may_be_deleted_during_its_copy_only_while_the_log_is_open() {
+        let name = Name::new("0.log").unwrap();
+        let to = (Dir(1), Name::new("t-0-future").unwrap());
+        let (mut copy, _) = DirectoryCopy::begin(Dir(0), to, &mut Names::new(1));
+        let done = CopyProgress::PassDone(0);
+        assert_eq!(pass(&mut copy, false, &["0.log"]), (vec![], done.clone()));
+        let (_, failed) = pass(&mut copy.clone(), true, &["0.log"]);
+        assert_eq!(failed, CopyProgress::Failed(Fault::Gone));
+        assert_eq!(pass(&mut copy, true, &[]), (vec![name], done));
+    }
 }

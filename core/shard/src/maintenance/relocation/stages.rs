@@ -279,7 +279,10 @@ impl Relocator<'_> {
         let is_current = |it: &Leader| !it.has_proposal() && !it.awaits_outcome();
         // Closing waits for the removal of a segment, during which clients would wait without limit.
         let is_idle = replica.awaited().is_none() && !replica.log().is_dropping();
-        let action = if is_idle && replica.leader().is_none_or(is_current) {
+        // A closing log rejects the appends that wait for an inventory.
+        let is_written = replica.log().written() == replica.log().assigned();
+        let may_close = |it: &Leader| is_current(it) && is_written;
+        let action = if is_idle && replica.leader().is_none_or(may_close) {
             sometimes!(fx, "a log was closed for its move");
             it.stage = RelocationStage::Closing;
             replica.log_mut().stop_for_reopening(now, fx);
