@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{NodeId, Rng, age};
+use ottla_machine::{LeaderEpoch, NodeId, Rng, age};
 use ottla_metadata::config::{BadConfig, Layers, TieringConfig, check_topic, given};
 use ottla_metadata::{Image, resource_type};
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord, TopicRecord};
@@ -202,7 +202,7 @@ fn unused_id(image: &Image, rng: &mut Rng) -> Uuid {
 
 /// The partition after nearly all of its epochs, for the simulator.
 fn aged(record: PartitionRecord) -> PartitionRecord {
-    let epoch = i32::MAX - 100_000;
+    let epoch = LeaderEpoch::AGED.0;
     PartitionRecord {
         leader_epoch: epoch,
         partition_epoch: epoch,

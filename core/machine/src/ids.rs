@@ -56,6 +56,8 @@ impl Offset {
 impl LeaderEpoch {
     /// Kafka's sentinel for an unknown epoch.
     pub const NONE: LeaderEpoch = LeaderEpoch(-1);
+    /// The first epoch of a topic if the simulator imitates an old cluster.
+    pub const AGED: LeaderEpoch = LeaderEpoch(i32::MAX - 100_000);
 }
 
 /// A connection ID. The driver assigns even IDs to inbound connections, and the machine assigns odd
