@@ -171,7 +171,7 @@ impl Replication {
         {
             let mut tail = cursor.clone().read(scene.media, &truth.log.dir, written);
             // A partial repair copies the corrupt bytes of the holes that remain.
-            tail.retain(|it| it.is_intact(scene.media));
+            tail.retain(|it| it.is_intact(scene.media) && !is_in_hole(scene, partition, it));
             let newest = tail.iter().map(|it| it.header.partition_leader_epoch).max();
             if let Some(epoch) = newest.filter(|it| *it > assignment.leader_epoch.0) {
                 let why = format!("this replica has a batch of leader epoch {epoch}");
@@ -296,6 +296,14 @@ fn check_consecutive(scene: &Scene<'_>, partition: Partition, batches: &[StoredB
     let expected = base - batch.gap;
     let why = format!("the leader has committed a batch at offset {base} instead of {expected}");
     violation(scene, scene.node, partition, &why)
+}
+
+/// Whether this node knows the batch to be corrupt. No checksum covers its leader epoch.
+fn is_in_hole(scene: &Scene<'_>, partition: Partition, batch: &StoredBatch) -> bool {
+    let view = scene.replica(scene.node, partition);
+    let log = view.and_then(|it| it.replica()).map(|it| it.log());
+    let base = Offset(batch.header.base_offset);
+    log.is_some_and(|it| it.next_hole(base) == Some(base))
 }
 
 /// A corrupt replica that is eligible and lacks committed records at its end must know that, or it

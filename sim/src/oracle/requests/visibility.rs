@@ -1,8 +1,10 @@
 //! Checks each Fetch response by itself. Its batches were sent by a client, are intact, and lie
 //! below the high watermark, or below the last stable offset with `read_committed`. Batches and
-//! records are consecutive and start at the fetch offset, except for the gaps of compaction.
+//! records are consecutive and start at the fetch offset, except for the gaps of compaction and
+//! the holes that an operator has given up.
 
-use crate::history::{Batch, Fetched, FetchedBatch, FetchedRecord, Named, Seen, Wrong};
+use crate::history::fault_log::Entry;
+use crate::history::{Batch, Fetched, FetchedBatch, FetchedRecord, Named, Partition, Seen, Wrong};
 use crate::oracle::{Oracle, Scene, Verdict, fetch_offset, fetches, fired, require};
 
 #[derive(Clone, Debug, Default)]
@@ -27,12 +29,21 @@ impl Oracle for Visibility {
                     "{named}: the checksum of the batch at {base} is wrong"
                 )?;
                 check_offsets(scene, named, batch, next, position == 0)?;
-                check_contents(scene, named, batch)?;
+                if !is_filler(scene, named, batch) {
+                    check_contents(scene, named, batch)?;
+                }
                 next = batch.last_offset + 1;
             }
         }
         Ok(())
     }
+}
+
+/// Whether the batch may stand for a hole that an operator has given up.
+fn is_filler(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> bool {
+    let given_up = Entry::ElectedUncleanly(Partition::new(named.id, named.index));
+    let is_blank = batch.records.is_empty() && batch.producer.is_none() && !batch.is_control();
+    is_blank && scene.fault_log.entries().any(|(_, it)| *it == given_up)
 }
 
 /// Checks that a batch continues at offset `next`. The first one may start before it.
@@ -57,7 +68,7 @@ fn check_offsets(
             offsets.clone().is_sorted_by(|one, next| one < next)
                 && offsets.all(|offset| (base..=last).contains(&offset))
         }
-        false => offsets.eq(base..=last),
+        false => offsets.eq(base..=last) || is_filler(scene, named, batch),
     };
     require!(
         fits,

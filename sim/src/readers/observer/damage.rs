@@ -1,6 +1,7 @@
 //! What faults have done to the disks. An oracle may excuse only the files that are listed here,
 //! and only until their node has repaired or replaced them.
 
+use bytes::Bytes;
 use ottla_machine::NodeId;
 use ottla_media::Node;
 
@@ -52,6 +53,8 @@ pub struct DamagedFile {
     pub is_pending: bool,
     /// The file that the fault has left at that path.
     pub inode: Option<Node>,
+    /// For an index: its content up to the first wrong byte, inclusive.
+    wrong_prefix: Option<Bytes>,
 }
 
 impl DamagedFile {
@@ -62,6 +65,7 @@ impl DamagedFile {
             path: String::new(),
             is_pending: true,
             inode: None,
+            wrong_prefix: None,
         }
     }
 
@@ -77,6 +81,7 @@ impl DamagedFile {
             path: storage::split(raw).1.to_owned(),
             is_pending: true,
             inode: after.raw.status(raw).ok().map(|it| it.node),
+            wrong_prefix: wrong_prefix(before, after, raw),
         });
         files.collect()
     }
@@ -96,13 +101,35 @@ impl DamagedFile {
             // No repair removes bad bytes below the log start offset.
             return inode.is_some_and(|it| media.flaws.affects(it));
         }
+        // A node may load an index, extend it, and write it again with the same wrong entry.
+        if let Some((inode, prefix)) = inode.zip(self.wrong_prefix.as_ref())
+            && media
+                .read(inode, 0, prefix.len())
+                .is_ok_and(|it| it == *prefix)
+        {
+            return true;
+        }
         // A node need not read an old index or snapshot. It writes the shared files again.
         inode == self.inode && (inode.is_some() || !self.dir().is_empty())
     }
 }
 
+/// The content of an index up to the first byte that a fault has changed, inclusive.
+fn wrong_prefix(before: &Storage, after: &Storage, raw: &str) -> Option<Bytes> {
+    if !raw.ends_with(".index") && !raw.ends_with(".timeindex") {
+        return None;
+    }
+    let (right, _) = content(before, raw)?;
+    let (wrong, _) = content(after, raw)?;
+    let first = right
+        .iter()
+        .zip(&wrong)
+        .position(|(one, other)| one != other)?;
+    Some(wrong.slice(..=first))
+}
+
 /// The bytes of a file, and whether its node reads other ones.
-fn content(media: &Storage, raw: &str) -> Option<(bytes::Bytes, bool)> {
+fn content(media: &Storage, raw: &str) -> Option<(Bytes, bool)> {
     let file = media.raw.status(raw).ok()?;
     let bytes = media.read(file.node, 0, file.len as usize).ok()?;
     let is_flawed = media.flaws.distort(file.node, 0, bytes.clone()).as_ref() != Some(&bytes);
