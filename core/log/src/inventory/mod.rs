@@ -269,7 +269,7 @@ impl Log {
 
     pub(crate) fn write_waits_for_inventory(&self) -> bool {
         let waits = match self.writer.step {
-            WriteStep::Listing(_) => self.could_hide_lost_segment() && self.is_active_unlisted(),
+            WriteStep::Listing(_) => self.is_active_unlisted(),
             WriteStep::Idle => self.write_needs_inventory(),
             _ => false,
         };
