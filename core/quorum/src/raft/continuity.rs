@@ -58,8 +58,10 @@ impl Quorum {
         let first = self.pending.iter().find(|batch| Some(batch.epoch) == epoch);
         let proven = first.map_or(Offset(0), |batch| batch.next_offset);
         let committed = self.state.committed.max(proven).min(self.log().flushed());
-        if committed > self.high_watermark {
-            self.commit(committed, out);
+        // After a repair, the stored offset may be the end of a batch that the log no longer has.
+        let last = self.pending.iter().rfind(|it| it.next_offset <= committed);
+        if let Some(end) = last.map(|it| it.next_offset) {
+            self.commit(end, out);
         }
     }
 
