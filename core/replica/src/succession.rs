@@ -19,7 +19,8 @@
 //! - It reuses no offset that may be committed and is known to have been durable: a lost end that
 //!   no replica has becomes a hole.
 //! - Without a witness, it keeps a hole with guessed epochs while another log reaches into it.
-//! - Torn writes alone never make it wait once every replica has responded.
+//! - Torn writes alone never make it wait once every replica has responded, unless the log has
+//!   just gained its second replica, and its inventory does not list its leader epoch yet.
 
 use std::ops::Range;
 
