@@ -157,8 +157,9 @@ impl Copies {
             return Ok(());
         };
         let deleted_below = observer.partitions[&pair.source].highest_start;
+        let deleted = (deleted_below, truth.highest_start);
         for batch in batches {
-            if let Err(why) = self.on_standby_batch(&pair, deleted_below, batch, media) {
+            if let Err(why) = self.on_standby_batch(&pair, deleted, batch, media) {
                 let base = batch.header.base_offset;
                 return fired!("{}: the batch at offset {base} {why}", truth.log.dir);
             }
@@ -166,10 +167,11 @@ impl Copies {
         Ok(())
     }
 
+    /// The two offsets are the highest log start offsets of the source and of the standby.
     fn on_standby_batch(
         &mut self,
         pair: &Pair,
-        deleted_below: i64,
+        (deleted_below, own_start): (i64, i64),
         batch: &StoredBatch,
         media: &Storage,
     ) -> Result<(), String> {
@@ -197,6 +199,8 @@ impl Copies {
         }
         log.promoted_at.get_or_insert(header.base_offset);
         if is_local {
+            // A replica that has restarted at the log start offset knows no earlier transaction.
+            log.open.retain(|_, it| own_start < it.end);
             return match log.open.first_key_value() {
                 Some((producer, _)) => {
                     Err(format!("is local, but a transaction of {producer} is open"))

@@ -100,12 +100,22 @@ impl World {
             Fault::LoseReplica { place, corrupt }
                 if self.is_within_tolerance(id, Extent::Partitions) =>
             {
-                let draw = self.env.draw;
-                self.replace_disk(id, Extent::Partitions, |media| {
-                    damage::lose_replica(media, place, corrupt, draw)
-                });
+                self.lose_replica(id, place, corrupt)
             }
             _ => {}
+        }
+    }
+
+    fn lose_replica(&mut self, id: NodeId, place: u64, corrupt: bool) {
+        let draw = self.env.draw;
+        let old = self.replace_disk(id, Extent::Partitions, |media| {
+            damage::lose_replica(media, place, corrupt, draw)
+        });
+        if corrupt {
+            // Recovery may start after the bad batch, which then outlasts the catch-up.
+            let mut intact = old.durable_image();
+            crate::readers::journal::settle(&mut intact);
+            self.record_damage(id, &intact);
         }
     }
 
@@ -512,7 +522,12 @@ impl World {
                 if is_closed && loss.of_replica == Some(Partition::of(&it)) {
                     return true;
                 }
-                log.is_some_and(|it| it.holes().any(|it| !it.is_empty()) || it.needs_replay())
+                // A reopened log knows a short segment only as a suspect, until it has read it.
+                let is_suspect = loss.of_replica == Some(Partition::of(&it))
+                    && log.is_some_and(|it| it.has_suspects());
+                is_suspect
+                    || log
+                        .is_some_and(|it| it.holes().any(|it| !it.is_empty()) || it.needs_replay())
             });
             if view.ready && has_noticed && is_in_sync && has_metadata && !has_holes {
                 self.observer.losses[index(id)] = None;

@@ -63,6 +63,8 @@ impl World {
             }
             self.reached("an operator accepted the loss of a hole");
             self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
+            let truth = self.observer.partitions.entry(partition);
+            truth.and_modify(|it| it.may_have_filler = true);
             let truth = self.observer.partitions.get(&partition);
             let is_checked = self.script.is_cluster() && truth.is_some_and(|it| !it.unclean);
             match hole {
@@ -259,7 +261,14 @@ impl World {
         let start = logs.map(|it| it.cleaned().0).fold(deleted, i64::max);
         let intact = self.intact_batches(partition);
         let mut committed = truth.log.bases(hole.start.max(start)..hole.end);
-        committed.any(|it| !intact.contains(&it))
+        // A replica does not serve deleted records, even if their segment still exists.
+        let others = assignment.replicas.iter().filter(|it| **it != id);
+        let starts = others.map(|it| {
+            self.log_of(*it, partition)
+                .map_or(0, |it| it.start_offset().0)
+        });
+        let served_from = starts.min().filter(|_| is_stuck).unwrap_or(0);
+        committed.any(|it| !intact.contains(&it) || it < served_from)
     }
 }
 

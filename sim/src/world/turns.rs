@@ -146,6 +146,7 @@ impl Watch for Watcher<'_> {
                     high_watermark,
                     log_start: replica.log_start.0,
                     is_closing,
+                    is_leaving: replica.leaving,
                 });
             }
             self.replicas.retain(|it| it.partition != partition);

@@ -3,7 +3,6 @@
 //! records are consecutive and start at the fetch offset, except for the gaps of compaction and
 //! the holes that an operator has given up.
 
-use crate::history::fault_log::Entry;
 use crate::history::{Batch, Fetched, FetchedBatch, FetchedRecord, Named, Partition, Seen, Wrong};
 use crate::oracle::{Oracle, Scene, Verdict, fetch_offset, fetches, fired, require};
 
@@ -41,9 +40,10 @@ impl Oracle for Visibility {
 
 /// Whether the batch may stand for a hole that an operator has given up.
 fn is_filler(scene: &Scene<'_>, named: &Named, batch: &FetchedBatch) -> bool {
-    let given_up = Entry::ElectedUncleanly(Partition::new(named.id, named.index));
+    let partition = Partition::new(named.id, named.index);
+    let truth = scene.observer.partitions.get(&partition);
     let is_blank = batch.records.is_empty() && batch.producer.is_none() && !batch.is_control();
-    is_blank && scene.fault_log.entries().any(|(_, it)| *it == given_up)
+    is_blank && truth.is_some_and(|it| it.may_have_filler)
 }
 
 /// Checks that a batch continues at offset `next`. The first one may start before it.

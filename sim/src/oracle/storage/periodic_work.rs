@@ -185,8 +185,10 @@ fn check_retention(
     let all: u64 = sizes.iter().map(|(size, _)| size).sum();
     let policy = layers.text("cleanup.policy").unwrap_or_default();
     // A follower waits for its leader's log start offset.
-    // In a tiered log, it does so only if that offset lies within its own first segment.
-    let is_own_decision = layers.is("remote.storage.enable") && held.log_start.0 <= *base;
+    // In a log that offloads, it does so only if that offset lies within its own first segment.
+    let uploads = layers.is("remote.storage.enable") && !layers.is("remote.log.copy.disable");
+    let has_remote = held.log_start < held.local_start;
+    let is_own_decision = (uploads || has_remote) && held.log_start.0 <= *base;
     let decides = held.leader_epoch.is_some() || is_own_decision;
     let deletes = decides && policy.contains("delete") && *next <= held.high_watermark.0;
     let most_ms = layers.integer("retention.ms");

@@ -53,8 +53,8 @@ pub struct DamagedFile {
     pub is_pending: bool,
     /// The file that the fault has left at that path.
     pub inode: Option<Node>,
-    /// For an index: its content up to the first wrong byte, inclusive.
-    wrong_prefix: Option<Bytes>,
+    /// For a segment or its indexes: the position and value of the first wrong byte.
+    wrong_byte: Option<(u64, u8)>,
 }
 
 impl DamagedFile {
@@ -65,7 +65,7 @@ impl DamagedFile {
             path: String::new(),
             is_pending: true,
             inode: None,
-            wrong_prefix: None,
+            wrong_byte: None,
         }
     }
 
@@ -81,7 +81,7 @@ impl DamagedFile {
             path: storage::split(raw).1.to_owned(),
             is_pending: true,
             inode: after.raw.status(raw).ok().map(|it| it.node),
-            wrong_prefix: wrong_prefix(before, after, raw),
+            wrong_byte: wrong_byte(before, after, raw),
         });
         files.collect()
     }
@@ -97,35 +97,29 @@ impl DamagedFile {
             return true;
         }
         let inode = media.status(&self.path).ok().map(|it| it.node);
+        // A node may not have read it yet, or may have written a loaded index again.
+        if let Some((inode, (at, wrong))) = inode.zip(self.wrong_byte)
+            && media.read(inode, at, 1).is_ok_and(|it| it[..] == [wrong])
+        {
+            return true;
+        }
         if self.path.ends_with(".log") && self.dir() != METADATA_DIR {
             // No repair removes bad bytes below the log start offset.
             return inode.is_some_and(|it| media.flaws.affects(it));
-        }
-        // A node may load an index, extend it, and write it again with the same wrong entry.
-        if let Some((inode, prefix)) = inode.zip(self.wrong_prefix.as_ref())
-            && media
-                .read(inode, 0, prefix.len())
-                .is_ok_and(|it| it == *prefix)
-        {
-            return true;
         }
         // A node need not read an old index or snapshot. It writes the shared files again.
         inode == self.inode && (inode.is_some() || !self.dir().is_empty())
     }
 }
 
-/// The content of an index up to the first byte that a fault has changed, inclusive.
-fn wrong_prefix(before: &Storage, after: &Storage, raw: &str) -> Option<Bytes> {
-    if !raw.ends_with(".index") && !raw.ends_with(".timeindex") {
-        return None;
-    }
+/// The first byte that a fault has changed in a segment or its indexes, with its position.
+fn wrong_byte(before: &Storage, after: &Storage, raw: &str) -> Option<(u64, u8)> {
+    let suffixes = [".log", ".index", ".timeindex"];
+    suffixes.iter().find(|it| raw.ends_with(*it))?;
     let (right, _) = content(before, raw)?;
     let (wrong, _) = content(after, raw)?;
-    let first = right
-        .iter()
-        .zip(&wrong)
-        .position(|(one, other)| one != other)?;
-    Some(wrong.slice(..=first))
+    let at = (right.iter().zip(&wrong)).position(|(one, other)| one != other)?;
+    Some((at as u64, wrong[at]))
 }
 
 /// The bytes of a file, and whether its node reads other ones.

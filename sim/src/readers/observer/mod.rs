@@ -105,6 +105,8 @@ pub struct FollowerState {
     pub log_start: i64,
     /// Whether its log is closing. The final flush may then commit more.
     pub is_closing: bool,
+    /// Whether the replica is being deleted.
+    pub is_leaving: bool,
 }
 
 /// A decision that the observer has seen.
@@ -172,6 +174,8 @@ pub struct PartitionTruth {
     pub unclean: bool,
     /// Whether, for a valid reason, only replicas that had lost data have remained eligible.
     pub was_exposed: bool,
+    /// Whether an operator has given up a hole, which a batch without records then replaces.
+    pub may_have_filler: bool,
     /// The committed end when the ISR last had all replicas. No later tombstone has expired.
     pub expirable_below: i64,
     /// The offset below which a new replica may have missed expired tombstones and markers.
@@ -369,7 +373,7 @@ impl Observer {
             && (truth.acting[index(node.id)] || has_led)
         {
             truth.acting[index(node.id)] = replica.is_closing;
-            if replica.is_closing {
+            if replica.is_closing || replica.is_leaving {
                 truth.highest_start = truth.highest_start.max(replica.log_start);
             }
             let event = truth.commit(replica.partition, node, replica.high_watermark, false);
