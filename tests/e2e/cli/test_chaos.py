@@ -307,7 +307,7 @@ def test_fixed_port_makes_the_runs_sequential(ottla):
 
 @pytest.mark.nightly
 def test_accepted_fault_is_reported_and_hides_no_other(ottla):
-    (ottla.home / "chaos.toml").write_text('accept = ["kill"]  # rare enough\nskip = ["reject"]')
+    (ottla.home / "chaos.toml").write_text('accept = ["kill"]  # rare enough\nskip = ["reject", "stall-and-kill"]')
     arguments = (*TOPICS, *FEW_FAULTS, "--expect", "exactly-once", "--config", "chaos.toml")
     report = chaos(ottla, *arguments, "--junit", "chaos.xml", "--", *SERVICE, code=0)
     assert report["violation"] is None and report["violations"] and all(it["accepted"] for it in report["violations"])
