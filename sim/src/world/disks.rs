@@ -519,12 +519,13 @@ impl World {
                 let log = it.replica().map(|it| it.log());
                 // A log that is closed for its repair or its replacement shows no holes.
                 let is_closed = it.damaged || !it.is_open();
-                if is_closed && loss.of_replica == Some(Partition::of(&it)) {
+                let is_affected = loss.of_replica == Some(Partition::of(&it))
+                    || self.observer.awaits_repair(id, &on_disk::dir_name(&it));
+                if is_closed && is_affected {
                     return true;
                 }
                 // A reopened log knows a short segment only as a suspect, until it has read it.
-                let is_suspect = loss.of_replica == Some(Partition::of(&it))
-                    && log.is_some_and(|it| it.has_suspects());
+                let is_suspect = is_affected && log.is_some_and(|it| it.has_suspects());
                 is_suspect
                     || log
                         .is_some_and(|it| it.holes().any(|it| !it.is_empty()) || it.needs_replay())

@@ -61,6 +61,10 @@ impl World {
                 // The node may still fill it.
                 continue;
             }
+            if hole == Hopeless::Unconfirmed && self.has_stopped_replica(partition) {
+                // The command would give up the records that only that replica has.
+                continue;
+            }
             self.reached("an operator accepted the loss of a hole");
             self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
             let truth = self.observer.partitions.entry(partition);
@@ -86,6 +90,11 @@ impl World {
         }
         self.elect_uncleanly();
         self.plan_hole_check();
+    }
+
+    fn has_stopped_replica(&self, partition: Partition) -> bool {
+        let assignment = self.observer.assignment(partition);
+        assignment.is_some_and(|it| it.replicas.iter().any(|id| !self.nodes[index(*id)].ready))
     }
 
     /// Records that the operator accepts the loss of a partition's records.
