@@ -327,3 +327,61 @@ fn static_members_of_a_consumer_group_get_their_new_topics() {
     world.join(subscribing("i", &["u"]));
     assert!(has_u(&world));
 }
+
+fn with_assignors(join: JoinGroup, names: &[&str]) -> JoinGroup {
+    let protocols = names.iter().map(|it| ((*it).into(), subscription(&["t"])));
+    JoinGroup {
+        protocols: protocols.collect(),
+        ..join
+    }
+}
+
+/// Lets a member of a reloaded group rejoin with both assignors.
+fn rejoin_with_both(world: &mut World, id: &str) -> u32 {
+    let join = JoinGroup {
+        member: id.into(),
+        rebalance_timeout_ms: 1_000,
+        ..static_consumer(instance_of(id))
+    };
+    world.join(with_assignors(join, &["range", "sticky"]))
+}
+
+#[test]
+fn static_member_returns_to_a_reloaded_group_with_another_assignor() {
+    let mut world = World::new(&[]);
+    let [leader, follower] = two(&mut world);
+    let mut world = world.crash(&[]);
+    let returning = with_assignors(static_consumer(instance_of(&follower)), &["sticky"]);
+    let early = world.join(returning.clone());
+    let retriable = Some(ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!(world.joined(early).error, retriable);
+    rejoin_with_both(&mut world, &leader);
+    let ticket = world.join(returning);
+    world.commit();
+    assert_eq!(world.joined(ticket).protocol.as_deref(), Some("sticky"));
+}
+
+#[test]
+fn retries_of_a_joiner_do_not_keep_an_absent_static_member_alive() {
+    let mut world = World::new(&[]);
+    let joins = ["i", "j"].map(|instance| JoinGroup {
+        rebalance_timeout_ms: 1_000,
+        ..static_consumer(instance)
+    });
+    let tickets = joins.map(|it| world.join(it));
+    world.pass(0);
+    world.commit();
+    let [present, _] = tickets.map(|it| world.joined(it));
+    world.sync(&present.leader, 1, &[(&present.member, "a")]);
+    world.commit();
+    let mut world = world.crash(&[]);
+    // Each round is a rebalance, and the session of the absent member lasts for ten.
+    let rejections = (0..20).take_while(|_| {
+        let ticket = world.join(with_assignors(static_consumer("k"), &["sticky"]));
+        let is_rejected = !world.waits(ticket);
+        rejoin_with_both(&mut world, &present.member);
+        world.pass(1_001);
+        is_rejected
+    });
+    assert_eq!(rejections.count(), 10);
+}

@@ -118,7 +118,7 @@ impl ClassicGroup {
         join: &JoinGroup,
         id: Arc<str>,
     ) {
-        if !self.supports(&join.protocol_type, &join.protocols) {
+        if !self.supports(join) {
             let error = self.on_unsupported(turn, join);
             return turn.joined(ticket, JoinGroupResult::error_result(error, ""));
         }
@@ -158,7 +158,7 @@ impl ClassicGroup {
     /// Returns the error for a member that shares no known protocol with the others. Members
     /// that were loaded from the log may support more, so it retries until they have rejoined.
     fn on_unsupported<E: Emit>(&mut self, turn: &mut Turn<'_, E>, join: &JoinGroup) -> ErrorCode {
-        let are_known = self.members.values().all(|it| it.has_all_protocols);
+        let are_known = self.must_agree_with(join).all(|it| it.has_all_protocols);
         if are_known || self.protocol_type != join.protocol_type || join.protocols.is_empty() {
             return ErrorCode::InconsistentGroupProtocol;
         }
@@ -171,7 +171,7 @@ impl ClassicGroup {
         let reject = |turn: &mut Turn<'_, E>, error| {
             turn.joined(ticket, JoinGroupResult::error_result(error, id));
         };
-        if !self.supports(&join.protocol_type, &join.protocols) {
+        if !self.supports(join) {
             let error = self.on_unsupported(turn, join);
             return reject(turn, error);
         }

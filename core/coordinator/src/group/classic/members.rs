@@ -235,13 +235,29 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member with these protocols shares one with all current members.
-    pub(super) fn supports(&self, protocol_type: &str, protocols: &[(Arc<str>, Bytes)]) -> bool {
+    /// Whether a joining member shares a protocol with all current members.
+    pub(super) fn supports(&self, join: &JoinGroup) -> bool {
         if self.phase == JoinPhase::Empty {
-            return !protocol_type.is_empty() && !protocols.is_empty();
+            return !join.protocol_type.is_empty() && !join.protocols.is_empty();
         }
-        let all_have = |name: &str| self.members.values().all(|member| member.has(name));
-        *self.protocol_type == *protocol_type && protocols.iter().any(|(name, _)| all_have(name))
+        let all_have = |name: &str| self.must_agree_with(join).all(|member| member.has(name));
+        let shares_one = join.protocols.iter().any(|(name, _)| all_have(name));
+        self.protocol_type == join.protocol_type && shares_one
+    }
+
+    /// The members with which a joining member must share a protocol. As in Kafka, they include
+    /// its own entry, unless that is from the log, and only this request could complete it.
+    pub(super) fn must_agree_with<'a>(
+        &'a self,
+        join: &'a JoinGroup,
+    ) -> impl Iterator<Item = &'a Member> {
+        let own_id = match &join.instance {
+            Some(instance) => self.instances.get(instance),
+            None => Some(&join.member),
+        };
+        let members = self.members.iter();
+        let known = members.filter(move |(id, it)| it.has_all_protocols || Some(*id) != own_id);
+        known.map(|(_, member)| member)
     }
 
     /// The common protocol that most members prefer. Ties go to the first by name.

@@ -165,6 +165,10 @@ impl ClassicGroup {
             };
             member.owes_sync = true;
             member.is_new = false;
+            if !member.has_all_protocols {
+                // A joiner may start rebalances until this absent static member has expired.
+                continue;
+            }
             if let Some(ticket) = member.joining.take() {
                 let response = Response::Joined(Box::new(result));
                 if raised {
