@@ -273,7 +273,9 @@ pub(crate) fn place(
         directories: directories.clone(),
         ..Partition::clone(partition)
     };
-    let is_outdated = may_be_outdated_last_leader(partition, broker);
+    // A replica that is still eligible is complete. Its move is only reported late.
+    let is_eligible = partition.elr.contains(&broker.id);
+    let is_outdated = may_be_outdated_last_leader(partition, broker) && !is_eligible;
     if is_outdated {
         placed.last_known_elr.clear();
     }

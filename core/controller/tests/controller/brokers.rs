@@ -516,6 +516,47 @@ fn controller_registers_once_per_incarnation() {
 }
 
 #[test]
+fn last_leader_whose_move_is_reported_after_its_old_disk_has_failed_leads_again() {
+    const OLD: Uuid = Uuid([9; 16]);
+    let mut world = World::fresh(&[]);
+    let join = |world: &mut World, incarnation| {
+        let mut request = registration(ONE, incarnation, -1);
+        request.dirs = vec![DIR, OLD];
+        let Response::RegisterBroker(Ok(epoch)) = world.send(Request::RegisterBroker(request))
+        else {
+            panic!("rejected");
+        };
+        world.beat(alive(ONE, epoch, Offset(999))).unwrap();
+        epoch
+    };
+    let fence = |world: &mut World, node, epoch| {
+        let mut heartbeat = alive(node, epoch, Offset(999));
+        heartbeat.want_fence = true;
+        world.beat(heartbeat).unwrap();
+    };
+    let epoch = join(&mut world, 1);
+    let other = world.join(TWO, 2, -1);
+    let id = world.topic("t", &[&[1, 2]]);
+    let report = |dir| Request::AssignReplicasToDirs {
+        broker: ONE,
+        epoch,
+        partitions: vec![(id, 0, dir)],
+    };
+    world.send(report(OLD));
+    fence(&mut world, TWO, other);
+    world.send(Request::FailDirectories {
+        broker: ONE,
+        epoch,
+        dirs: vec![OLD],
+    });
+    fence(&mut world, ONE, epoch);
+    world.send(report(DIR));
+    assert_eq!(world.partition(id, 0).elr, [ONE]);
+    join(&mut world, 3);
+    assert_eq!(world.partition(id, 0).leader, ONE);
+}
+
+#[test]
 fn last_known_leader_is_not_elected_with_another_disk() {
     const LOST: Uuid = ottla_metadata::Partition::LOST;
     const EMPTY: Uuid = Uuid([8; 16]);
