@@ -306,15 +306,14 @@ fn each_corrupt_batch_comes_from_any_replica_that_has_it() {
     assert_eq!(world.metric("ottla_replicas_unrepairable"), 0);
 }
 
-#[test]
-fn compacted_replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_expires() {
+/// A compacted leader, and another replica whose batch 14 has another size, as after a compaction.
+fn compacted_differently() -> (World, Replica) {
     let mut world = world(&[1, 2], 1);
     world.cluster.config("t", "cleanup.policy", "compact");
     world
         .cluster
         .config("t", "min.compaction.lag.ms", "1000000000");
     world.follow();
-    // The other replica's batch has another size, as after a compaction.
     let mut other = world.batches("t-0");
     let settings = ottla_record::BuilderSettings {
         base_offset: 14,
@@ -322,6 +321,29 @@ fn compacted_replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_e
         ..Default::default()
     };
     other.insert(14, crate::compaction::record(settings, "key", None));
+    (world, other)
+}
+
+#[test]
+fn eligible_replica_replaces_only_a_log_without_records_beyond_its_high_watermark() {
+    for has_later_record in [false, true] {
+        let (mut world, other) = compacted_differently();
+        world.cluster.config("t", "min.insync.replicas", "2");
+        world.cluster.elr(1, 0, &[2]);
+        world.follow();
+        if has_later_record {
+            world.produce(1, 0, 1, "later");
+            world.run();
+        }
+        world.flip(14, 100);
+        world.serve_repairs(35, &[(2, &other)]);
+        assert_eq!(world.placed.is_empty(), has_later_record);
+    }
+}
+
+#[test]
+fn compacted_replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_expires() {
+    let (mut world, other) = compacted_differently();
     let mut corrupt_elsewhere = other.clone();
     corrupt_elsewhere.remove(&3);
     world.flip(14, 100);

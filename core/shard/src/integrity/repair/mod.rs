@@ -6,8 +6,8 @@
 //! old directories.
 //!
 //! Invariants
-//! - An open replica is given up only if an in-sync replica has just shown that it has intact
-//!   batches for all committed offsets.
+//! - An open replica is given up only if an in-sync or eligible replica has just shown that it has
+//!   intact batches for all committed offsets.
 //! - Attempts never stop while a replicated log has holes, because another replica may return.
 //! - A log is unrepairable only if its last attempt has asked every replica for every known hole.
 //! - A loss is accepted only after the repair has failed, and only on an operator's request.
@@ -212,7 +212,7 @@ impl Repairer<'_> {
         attempt.eligible.extend(other_candidates(partition));
         // The first responses may lack the batches, because a follower lags or is being repaired.
         if limits::REPAIR_ATTEMPTS <= self.state.incidents.open[&partition.id].failures + 1 {
-            attempt.auditable.clone_from(&metadata.isr);
+            attempt.auditable.extend(replacements(partition));
         }
         let awaits_store = partition.may_write_manifest()
             && partition.open_log().is_some_and(|it| it.awaits_cover());
@@ -309,7 +309,7 @@ impl Repairer<'_> {
             AttemptEnd::DiskFailed => return Some(RepairAction::TakeOffline(running.dir)),
             // A replica that refuses to truncate has records that the audited one lacks.
             AttemptEnd::Audited(node)
-                if partition.metadata.isr.contains(&node)
+                if replacements(partition).any(|it| *it == node)
                     && partition.refused_truncation_in.is_none()
                     && !partition.may_complete_leader()
                     && self.moving != Some(running.slot) =>
@@ -371,6 +371,15 @@ fn other_candidates(partition: &Partition) -> impl Iterator<Item = &NodeId> {
     let metadata = &partition.metadata;
     let candidates = metadata.isr.iter().chain(&metadata.elr);
     candidates.filter(|it| **it != partition.node)
+}
+
+/// The replicas whose log may replace this one after an audit. That covers only the records below
+/// the high watermark, and an ELR member may have lost later ones that are committed too.
+fn replacements(partition: &Partition) -> impl Iterator<Item = &NodeId> {
+    let replica = partition.replica();
+    let audit_covers_all = replica.is_some_and(|it| it.log().assigned() <= it.high_watermark());
+    other_candidates(partition)
+        .filter(move |it| audit_covers_all || partition.metadata.isr.contains(it))
 }
 
 fn report_unrepairable(partition: &Partition, attempt: &Attempt, fx: &mut ShardEffects) {
