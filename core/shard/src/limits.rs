@@ -287,6 +287,10 @@ pub const INVENTORY_DELAY_MS: i64 = 500;
 /// The average rate at which a large inventory is rewritten. 500 ms suffice for 1,000 short logs.
 pub const INVENTORY_BYTES_PER_MS: usize = 256;
 
+/// The least spare space of a log directory. Snapshots and the metadata log compete with the
+/// inventory for it once it is released.
+pub const MIN_SPARE_BYTES: u64 = 256 << 10;
+
 /// How long a leader that has crashed waits for fenced replicas, to compare its log with theirs.
 /// Nodes that start together register within this time.
 pub const FENCED_REPLICA_WAIT_MS: i64 = 3_000;

@@ -6,8 +6,9 @@
 //! | state | event | next |
 //! |---|---|---|
 //! | idle | due, and an offset changed | saving the first file that changed |
+//! | idle | the same, and the spare space is too small | reserving it, then saving even if that fails |
 //! | saving | replaced and durable | saving the next, or idle |
-//! | saving the inventory | the disk is full, and a deletion waits | removing it, then idle, still changed |
+//! | saving the inventory | the disk is full, and a deletion waits | releasing the spare space, then saving again |
 //! | saving | a transient fault | idle, still changed: retried when due |
 //!
 //! Invariants
@@ -15,7 +16,7 @@
 //! - The inventory is written first, so it is never older than the other files. Its offsets have a
 //!   checksum, and take precedence.
 //! - A lowered recovery point is written by the next save of any scope. Until then the old one pins
-//!   its log's end, because the inventory that overrides it may be removed.
+//!   its log's end, because the inventory that overrides it may be lost.
 //! - A deleted topic's entry counts as on disk until a later save is durable. Until then no
 //!   partition of the same name is opened, because it would inherit the entry.
 
@@ -28,6 +29,7 @@ use ottla_log::{Progress, Rewrite};
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Offset, Spend, WallMs, sometimes};
 use ottla_metadata::METADATA_TOPIC;
 
+use super::spare_space::{self, SpareChange, SpareProgress};
 use super::stored_inventory::{CheckpointKey, StoredInventory};
 use crate::PartitionId;
 use crate::state::operations::{OpKind, Operations};
@@ -102,6 +104,8 @@ pub(crate) struct Checkpoints {
     begun: u64,
     /// The newest save that is durable.
     ended: u64,
+    /// The spare space that this process has reserved.
+    spare_bytes: u64,
     saving: Option<Save>,
 }
 
@@ -114,16 +118,15 @@ struct Save {
     files: VecDeque<(usize, Bytes)>,
     /// Whether it covers every file that had changed.
     is_complete: bool,
+    has_released_spare: bool,
     step: SaveStep,
 }
 
 #[derive(Clone, Debug)]
 enum SaveStep {
+    /// The operation with this number reserves or releases the spare space. The inventory is next.
+    ChangingSpare(u64, SpareChange),
     Replacing(Rewrite),
-    /// The operation with this number removes the inventory.
-    Removing(u64),
-    /// The operation with this number makes that removal durable.
-    SyncingRemoval(u64),
 }
 
 impl Checkpoints {
@@ -401,12 +404,22 @@ impl Checkpoints {
         let Some(first) = files.front() else {
             return false;
         };
+        let spare_bytes = spare_space::bytes_for(self.inventory.bytes());
+        let step = match first {
+            (INVENTORY, _) if self.spare_bytes < spare_bytes => {
+                let file = operations.names.file();
+                let (change, op) = SpareChange::reserve(at.1, file, spare_bytes);
+                change_spare(change, op, at, operations, fx)
+            }
+            _ => replace(first, at, operations, fx),
+        };
         self.begun += 1;
         self.saving = Some(Save {
             at,
-            step: replace(first, at, operations, fx),
+            step,
             files,
             is_complete: !self.has_changed(),
+            has_released_spare: false,
         });
         true
     }
@@ -421,32 +434,47 @@ impl Checkpoints {
         fx: &mut impl Emit,
     ) -> Option<Result<(), Fault>> {
         let save = self.saving.as_mut()?;
-        let (at, dir) = save.at;
-        let is_inventory = matches!(save.files.front(), Some((INVENTORY, _)));
         let progress = match &mut save.step {
-            SaveStep::Replacing(rewrite) if rewrite.owns(seq) => rewrite.on_done(seq, result, fx),
-            SaveStep::Removing(number) if *number == seq && result.is_ok() => {
-                save.step =
-                    SaveStep::SyncingRemoval(issue(DiskOp::SyncDir(dir), at, operations, fx));
-                return None;
+            SaveStep::Replacing(rewrite) if rewrite.owns(seq) => {
+                let progress = rewrite.on_done(seq, result, fx);
+                return self.on_progress(progress, frees_space, operations, fx);
             }
-            SaveStep::Removing(number) | SaveStep::SyncingRemoval(number) if *number == seq => {
-                if result.is_ok() {
-                    self.inventory.on_removed();
-                }
-                return Some(Err(self.fail(result.err().unwrap_or(Fault::Full))));
+            SaveStep::ChangingSpare(number, change) if *number == seq => {
+                change.on_done(result.map(drop))
             }
-            _ => return None, // the Close of a failed save
+            _ => return None, // the Close of a failed replacement
         };
+        save.step = match progress {
+            SpareProgress::Next(change, op) => change_spare(change, op, save.at, operations, fx),
+            SpareProgress::Ended(Err(Fault::Broken)) => return Some(Err(self.fail(Fault::Broken))),
+            // After any other fault the inventory may still fit, and the next save reserves again.
+            SpareProgress::Ended(bytes) => {
+                self.spare_bytes = bytes.unwrap_or(0);
+                replace(&save.files[0], save.at, operations, fx)
+            }
+        };
+        None
+    }
+
+    fn on_progress(
+        &mut self,
+        progress: Progress,
+        frees_space: bool,
+        operations: &mut Operations,
+        fx: &mut impl Emit,
+    ) -> Option<Result<(), Fault>> {
+        let save = self.saving.as_mut().expect("a save is in progress");
+        let is_inventory = matches!(save.files.front(), Some((INVENTORY, _)));
+        // Only a deletion gives the space back.
+        let may_release = is_inventory && frees_space && !save.has_released_spare;
         match progress {
             Progress::Pending => None,
             Progress::Done => self.on_file_replaced(operations, fx),
-            // Removing the old file needs no space, and lets retention free some.
-            Progress::Failed(Fault::Full) if is_inventory && frees_space => {
-                sometimes!(fx, "a full disk removed the inventory");
-                let name = file_name(INVENTORY);
-                save.step =
-                    SaveStep::Removing(issue(DiskOp::Remove { dir, name }, at, operations, fx));
+            Progress::Failed(Fault::Full) if may_release => {
+                sometimes!(fx, "a full disk released the spare space");
+                let (change, op) = SpareChange::release(save.at.1);
+                save.step = change_spare(change, op, save.at, operations, fx);
+                save.has_released_spare = true;
                 None
             }
             Progress::Failed(fault) => Some(Err(self.fail(fault))),
@@ -565,11 +593,17 @@ fn replace(
     ))
 }
 
-/// Issues an operation of the save in log directory `at`, and returns its number.
-fn issue(op: DiskOp, at: usize, operations: &mut Operations, fx: &mut impl Emit) -> u64 {
+/// Issues the next operation of a change to the spare space.
+fn change_spare(
+    change: SpareChange,
+    op: DiskOp,
+    (at, _): (usize, Dir),
+    operations: &mut Operations,
+    fx: &mut impl Emit,
+) -> SaveStep {
     let number = operations.next_number();
     fx.disk(OpKind::Checkpoint(at).owner().op(number), op);
-    number
+    SaveStep::ChangingSpare(number, change)
 }
 
 #[cfg(test)]

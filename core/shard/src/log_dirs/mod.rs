@@ -6,4 +6,5 @@ pub(crate) mod disk_space;
 pub(crate) mod files_to_close;
 pub(crate) mod journals;
 pub(crate) mod log_dir;
+mod spare_space;
 pub(crate) mod stored_inventory;

@@ -146,14 +146,6 @@ impl StoredInventory {
         }
     }
 
-    /// Notes that there is no file.
-    pub fn on_removed(&mut self) {
-        self.on_replaced();
-        for stored in self.pins.values_mut() {
-            stored.since_durable = stored.since_durable.or_unlisted();
-        }
-    }
-
     pub fn bytes(&self) -> usize {
         self.bytes
     }

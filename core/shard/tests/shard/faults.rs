@@ -228,7 +228,7 @@ fn failed_save_from_before_shutdown_does_not_make_it_unclean() {
         world.now = crate::world::at(world.now.wall.0 + 61_000);
         world.settle();
         world.settle();
-        let saving = |op: &DiskOp| matches!(op, DiskOp::Open { name, .. } if name.as_str().starts_with(".ottla_inventory"));
+        let saving = |op: &DiskOp| matches!(op, DiskOp::Open { name, .. } if name.as_str().starts_with(".ottla_"));
         early += usize::from(world.issued().any(saving));
         world.disk.fails = Some((at, Fault::Full));
         let clean = world.stop();

@@ -16,6 +16,8 @@ use crate::relocations::move_to_the_other_directory;
 use crate::replication::{following_in_small_segments, give, led};
 use crate::world::{SECOND_PATH, Setting, World};
 
+const SPARE: &str = ".ottla_spare";
+
 pub fn segment(base: i64) -> String {
     format!("{base:020}.log")
 }
@@ -423,16 +425,41 @@ fn crash_at_any_step_of_a_deletion_or_a_compaction_is_no_loss() {
     }
 }
 
+/// Lets another program take all free space, and makes retention delete the first three segments.
+fn fill_disk_and_shorten_retention(world: &mut World) {
+    world.disk.full = true;
+    world.disk.media.resize(0);
+    let bytes = world.disk.bytes(&format!("t-0/{}", segment(4)));
+    let two_segments = 2 * bytes.expect("the file exists").len();
+    (world.cluster).config("t", "retention.bytes", &two_segments.to_string());
+    world.follow();
+    world.run();
+}
+
 #[test]
 fn retention_frees_a_disk_that_is_too_full_for_the_inventory() {
     let mut world = five_segments("delete");
-    world.disk.full = true;
-    world.cluster.config("t", "retention.bytes", "1");
-    world.follow();
-    world.run();
-    assert_eq!(segments(&world.disk), 1);
-    let (disk, cluster) = end(world, false);
-    assert!(!has_loss(&start(disk, cluster, false)));
+    fill_disk_and_shorten_retention(&mut world);
+    assert_eq!(segments(&world.disk), 2);
+    let (mut disk, cluster) = end(world, false);
+    disk.media.resize(1 << 30);
+    remove_segment(&mut disk, 3);
+    assert_eq!(start(disk, cluster, false).holes(), [(3, 4)]);
+}
+
+#[test]
+fn retention_waits_if_the_spare_space_is_gone_too() {
+    let mut world = five_segments("delete");
+    world.disk.media.unlink(SPARE).expect("a file");
+    fill_disk_and_shorten_retention(&mut world);
+    assert_eq!(segments(&world.disk), 5);
+    assert!(world.disk.bytes(FILE).is_some());
+
+    world.disk.full = false;
+    world.disk.media.resize(1 << 30);
+    save_inventory(&mut world);
+    assert_eq!(segments(&world.disk), 2);
+    assert!(world.disk.bytes(SPARE).is_some());
 }
 
 #[test]
