@@ -33,6 +33,7 @@ impl Peers {
                 && !channel.is_empty()
             {
                 channel.fail(now, Failure::Disconnected, fx, &mut self.ended);
+                self.has_input = true;
             }
         }
     }
