@@ -385,3 +385,14 @@ fn retries_of_a_joiner_do_not_keep_an_absent_static_member_alive() {
     });
     assert_eq!(rejections.count(), 10);
 }
+
+#[test]
+fn joiner_that_a_rejoined_member_rules_out_is_rejected_for_good() {
+    let mut world = World::new(&[]);
+    let [leader, _] = two(&mut world);
+    let mut world = world.crash(&[]);
+    rejoin_with_both(&mut world, &leader);
+    let ticket = world.join(with_assignors(static_consumer("k"), &["roundrobin"]));
+    let fatal = Some(ErrorCode::InconsistentGroupProtocol);
+    assert_eq!(world.joined(ticket).error, fatal);
+}

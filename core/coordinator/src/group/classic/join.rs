@@ -158,8 +158,13 @@ impl ClassicGroup {
     /// Returns the error for a member that shares no known protocol with the others. Members
     /// that were loaded from the log may support more, so it retries until they have rejoined.
     fn on_unsupported<E: Emit>(&mut self, turn: &mut Turn<'_, E>, join: &JoinGroup) -> ErrorCode {
-        let are_known = self.must_agree_with(join).all(|it| it.has_all_protocols);
-        if are_known || self.protocol_type != join.protocol_type || join.protocols.is_empty() {
+        let all_may_have = |name: &str| {
+            let mut known = self.members.values().filter(|it| it.has_all_protocols);
+            known.all(|member| member.has(name))
+        };
+        let may_fit = join.protocols.iter().any(|(name, _)| all_may_have(name));
+        let is_same_type = !self.members.is_empty() && self.protocol_type == join.protocol_type;
+        if !may_fit || !is_same_type {
             return ErrorCode::InconsistentGroupProtocol;
         }
         self.rebalance(turn);

@@ -126,7 +126,7 @@ impl Member {
             .unwrap_or_default()
     }
 
-    fn has(&self, protocol: &str) -> bool {
+    pub(super) fn has(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|(name, _)| &**name == protocol)
     }
 }
@@ -247,10 +247,7 @@ impl ClassicGroup {
 
     /// The members with which a joining member must share a protocol. As in Kafka, they include
     /// its own entry, unless that is from the log, and only this request could complete it.
-    pub(super) fn must_agree_with<'a>(
-        &'a self,
-        join: &'a JoinGroup,
-    ) -> impl Iterator<Item = &'a Member> {
+    fn must_agree_with<'a>(&'a self, join: &'a JoinGroup) -> impl Iterator<Item = &'a Member> {
         let own_id = match &join.instance {
             Some(instance) => self.instances.get(instance),
             None => Some(&join.member),
