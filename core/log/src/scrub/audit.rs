@@ -30,6 +30,11 @@ impl Audit {
         (!self.rest.is_empty()).then_some(self.rest.start)
     }
 
+    /// The high watermark when the audit started.
+    pub fn end(&self) -> Offset {
+        self.rest.end
+    }
+
     /// Checks the records of a response. Returns whether they continue the audit.
     pub fn accept(&mut self, records: &[u8]) -> bool {
         let before = self.rest.start;

@@ -30,8 +30,8 @@ use crate::{PartitionId, RepairFetch, RepairResponse, ShardEffects, ShardReply};
 pub(super) enum AttemptEnd {
     /// It has repaired what it could.
     Done,
-    /// This replica has intact batches for all committed offsets.
-    Audited(NodeId),
+    /// This replica has intact batches up to this offset, the high watermark at the audit's start.
+    Audited(NodeId, Offset),
     /// A write or a sync has failed.
     DiskFailed,
 }
@@ -339,9 +339,10 @@ impl Attempt {
         cx: &mut AttemptContext<'_>,
     ) -> Option<AttemptEnd> {
         let next = audit.next_offset();
+        let end = audit.end();
         self.stage = AttemptStage::Auditing(peer, audit);
         let Some(from) = next else {
-            return Some(AttemptEnd::Audited(self.peers[peer]));
+            return Some(AttemptEnd::Audited(self.peers[peer], end));
         };
         self.fetch(peer, from, cx);
         None

@@ -18,7 +18,9 @@ mod incidents;
 mod search;
 mod strays;
 
-use ottla_machine::{DiskOutput, Emit, Fault, Inspect, LeaderEpoch, Level, NodeId, Now, Time};
+use ottla_machine::{
+    DiskOutput, Emit, Fault, Inspect, LeaderEpoch, Level, NodeId, Now, Offset, Time,
+};
 use ottla_metadata::Image;
 
 pub(crate) use strays::Strays;
@@ -212,7 +214,10 @@ impl Repairer<'_> {
         attempt.eligible.extend(other_candidates(partition));
         // The first responses may lack the batches, because a follower lags or is being repaired.
         if limits::REPAIR_ATTEMPTS <= self.state.incidents.open[&partition.id].failures + 1 {
-            attempt.auditable.extend(replacements(partition));
+            let committed = partition
+                .replica()
+                .map_or(Offset(0), |it| it.high_watermark());
+            attempt.auditable.extend(replacements(partition, committed));
         }
         let awaits_store = partition.may_write_manifest()
             && partition.open_log().is_some_and(|it| it.awaits_cover());
@@ -308,15 +313,15 @@ impl Repairer<'_> {
         match end {
             AttemptEnd::DiskFailed => return Some(RepairAction::TakeOffline(running.dir)),
             // A replica that refuses to truncate has records that the audited one lacks.
-            AttemptEnd::Audited(node)
-                if replacements(partition).any(|it| *it == node)
+            AttemptEnd::Audited(node, end)
+                if replacements(partition, end).any(|it| *it == node)
                     && partition.refused_truncation_in.is_none()
                     && !partition.may_complete_leader()
                     && self.moving != Some(running.slot) =>
             {
                 return Some(RepairAction::Replace(running.slot, node));
             }
-            AttemptEnd::Audited(_) | AttemptEnd::Done => {}
+            AttemptEnd::Audited(..) | AttemptEnd::Done => {}
         }
         let attempt = &running.attempt;
         let is_given_up = partition.accepts_loss || attempt.accepts_loss;
@@ -373,11 +378,10 @@ fn other_candidates(partition: &Partition) -> impl Iterator<Item = &NodeId> {
     candidates.filter(|it| **it != partition.node)
 }
 
-/// The replicas whose log may replace this one after an audit. That covers only the records below
-/// the high watermark, and an ELR member may have lost later ones that are committed too.
-fn replacements(partition: &Partition) -> impl Iterator<Item = &NodeId> {
-    let replica = partition.replica();
-    let audit_covers_all = replica.is_some_and(|it| it.log().assigned() <= it.high_watermark());
+/// The replicas whose log may replace this one after an audit up to `end`. An ELR member may have
+/// lost later records that are committed too.
+fn replacements(partition: &Partition, end: Offset) -> impl Iterator<Item = &NodeId> {
+    let audit_covers_all = partition.open_log().is_some_and(|it| it.assigned() <= end);
     other_candidates(partition)
         .filter(move |it| audit_covers_all || partition.metadata.isr.contains(it))
 }
