@@ -327,12 +327,25 @@ impl Log {
         active.is_some_and(|it| self.pins.listed_to < it.end && self.listed(it).is_some())
     }
 
-    /// Whether a deletion or a compaction waits for a new inventory, and would then free space.
-    pub fn removal_waits_for_inventory(&self) -> bool {
+    /// Whether a deletion or a compaction waits for a new inventory.
+    fn removal_waits_for_inventory(&self) -> bool {
         let dropped = self.retention.dropped.back();
         let compaction = self.compaction.running.as_ref();
         let is_pinned = dropped.is_some_and(|base| !self.pins.allow_deletion(*base))
             || compaction.is_some_and(|it| it.is_pinned(self));
         is_pinned && self.phase == LogPhase::Open
+    }
+
+    /// Whether retention would delete a segment after a new inventory. A compaction does not count,
+    /// because it needs more space first.
+    pub fn frees_space_after_inventory(&self) -> bool {
+        let first = self.segments.values().next();
+        // After DeleteRecords, the next retention check drops this segment.
+        let passed = first.filter(|it| 0 < it.size && it.end <= self.start);
+        let dropped = self.retention.dropped.back().copied();
+        let latest = passed.map(|it| it.base).max(dropped);
+        let is_rolling = self.writer.retention_rolls_at == Some(self.written)
+            && matches!(self.writer.step, WriteStep::Listing(_));
+        is_rolling || latest.is_some_and(|base| !self.pins.allow_deletion(base))
     }
 }

@@ -140,7 +140,7 @@ fn log_that_has_lost_its_end_writes_only_after_the_inventory_is_lowered() {
     world.log.pin(stored.pins());
     copy(&mut world, [0]);
     assert_eq!(world.log.written(), Offset(0));
-    assert!(world.log.awaits_inventory() && !world.log.removal_waits_for_inventory());
+    assert!(world.log.awaits_inventory() && !world.log.frees_space_after_inventory());
     world.log.unpin(world.log.inventory().pins(), &mut world.fx);
     world.run();
     assert_eq!(world.log.written(), Offset(2));

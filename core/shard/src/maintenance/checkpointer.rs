@@ -193,11 +193,12 @@ impl Checkpointer {
             return SaveOutcome::Pending;
         }
         let is_here = |slot: &u32| partitions.get(*slot).is_some_and(|it| it.dir == at);
-        let removes = |slot: &u32| {
+        let deletes = |slot: &u32| {
             let log = partitions.get(*slot).and_then(Partition::open_log);
-            log.is_some_and(|it| it.removal_waits_for_inventory())
+            log.is_some_and(|it| it.frees_space_after_inventory())
         };
-        let frees_space = self.pinned.iter().any(|it| is_here(it) && removes(it));
+        let mut waiting = self.pinned.iter().chain(&self.deletions);
+        let frees_space = waiting.any(|it| is_here(it) && deletes(it));
         let outcome = match dir.checkpoints.on_done(done, frees_space, operations, fx) {
             None => return SaveOutcome::Pending,
             Some(Ok(())) => SaveOutcome::Durable,

@@ -6,7 +6,7 @@ use ottla_shard::{Answer, Query, ShardCommand};
 
 use crate::world::{Setting, World, list, partition};
 
-fn delete(before: i64) -> Query {
+pub fn delete(before: i64) -> Query {
     Query::DeleteRecords { before }
 }
 
@@ -22,7 +22,7 @@ fn filled(seed: u64) -> World {
     world
 }
 
-fn low_watermark(answer: &Answer) -> Option<i64> {
+pub fn low_watermark(answer: &Answer) -> Option<i64> {
     match answer {
         Answer::Deleted { low_watermark } => Some(low_watermark.0),
         _ => None,

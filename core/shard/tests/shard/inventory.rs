@@ -10,6 +10,7 @@ use ottla_shard::{Answer, Query, limits};
 
 use crate::cluster::Cluster;
 use crate::compaction::record;
+use crate::deletion::{delete, low_watermark};
 use crate::disk::Disk;
 use crate::holes::{elected, intact};
 use crate::relocations::move_to_the_other_directory;
@@ -425,10 +426,15 @@ fn crash_at_any_step_of_a_deletion_or_a_compaction_is_no_loss() {
     }
 }
 
-/// Lets another program take all free space, and makes retention delete the first three segments.
-fn fill_disk_and_shorten_retention(world: &mut World) {
+/// Lets another program take all free space.
+fn fill_disk(world: &mut World) {
     world.disk.full = true;
     world.disk.media.resize(0);
+}
+
+/// Fills the disk, and makes retention delete the first three segments.
+fn fill_disk_and_shorten_retention(world: &mut World) {
+    fill_disk(world);
     let bytes = world.disk.bytes(&format!("t-0/{}", segment(4)));
     let two_segments = 2 * bytes.expect("the file exists").len();
     (world.cluster).config("t", "retention.bytes", &two_segments.to_string());
@@ -448,9 +454,25 @@ fn retention_frees_a_disk_that_is_too_full_for_the_inventory() {
 }
 
 #[test]
+fn deleting_records_uses_the_spare_space() {
+    let mut world = five_segments("delete");
+    fill_disk(&mut world);
+    assert_eq!(low_watermark(&world.query(1, 0, delete(3))), Some(3));
+}
+
+#[test]
+fn compaction_leaves_the_spare_space_to_retention() {
+    let mut world = five_segments("compact");
+    fill_disk(&mut world);
+    world.pass(60_000);
+    assert!(world.disk.bytes(SPARE).is_some());
+}
+
+#[test]
 fn retention_waits_if_the_spare_space_is_gone_too() {
     let mut world = five_segments("delete");
     world.disk.media.unlink(SPARE).expect("a file");
+    world.disk.media.sync_dir("").expect("a directory");
     fill_disk_and_shorten_retention(&mut world);
     assert_eq!(segments(&world.disk), 5);
     assert!(world.disk.bytes(FILE).is_some());
