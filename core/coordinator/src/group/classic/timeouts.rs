@@ -91,7 +91,8 @@ pub(in crate::group) fn assignment_due<E: Emit>(
     };
     // They keep waiting if another rebalance has begun.
     let synced = live.members.iter().filter(|(_, it)| !it.owes_sync);
-    for (id, _) in synced.filter(|(_, it)| it.joining.is_none()) {
+    // A member from the log that has not rejoined is absent, and waits for nothing.
+    for (id, _) in synced.filter(|(_, it)| it.joining.is_none() && it.has_all_protocols) {
         live.touch(turn, id);
     }
     turn.schedule(Timer::Assignment(group, at), ASSIGNMENT_CHECK_MS);
