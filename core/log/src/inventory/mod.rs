@@ -339,9 +339,9 @@ impl Log {
     /// Whether retention would delete a segment after a new inventory. A compaction does not count,
     /// because it needs more space first.
     pub fn frees_space_after_inventory(&self) -> bool {
-        let first = self.segments.values().next();
-        // After DeleteRecords, the next retention check drops this segment.
-        let passed = first.filter(|it| 0 < it.size && it.end <= self.start);
+        // After DeleteRecords, the next retention check drops these segments.
+        let passed = self.segments.values().take_while(|it| it.end <= self.start);
+        let passed = passed.filter(|it| 0 < it.size).last();
         let dropped = self.retention.dropped.back().copied();
         let latest = passed.map(|it| it.base).max(dropped);
         let is_rolling = self.writer.retention_rolls_at == Some(self.written)

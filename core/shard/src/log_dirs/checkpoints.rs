@@ -372,6 +372,12 @@ impl Checkpoints {
         self.changed[INVENTORY]
     }
 
+    /// Makes the next save reserve the spare space, if an earlier one has released it or failed to.
+    pub fn retry_reservation(&mut self) {
+        let has_tried = 0 < self.inventory.bytes() && !self.is_saving();
+        self.changed[INVENTORY] |= has_tried && self.spare_bytes == 0;
+    }
+
     /// The size of the inventory when it was last written.
     pub fn inventory_bytes(&self) -> usize {
         self.inventory.bytes()

@@ -355,6 +355,14 @@ impl LogDirs {
         best.map(|(at, _)| at).or((!self.is_empty()).then_some(0))
     }
 
+    /// Requests the periodic checkpoint, which also reserves missing spare space.
+    pub fn on_checkpoint_timer(&mut self) {
+        for dir in &mut self.dirs {
+            dir.checkpoints.retry_reservation();
+        }
+        self.request_checkpoint();
+    }
+
     /// Requests a checkpoint in the next settle.
     pub fn request_checkpoint(&mut self) {
         self.request_save(SaveScope::All);

@@ -105,7 +105,7 @@ impl Shard {
                 self.partitions.mark_dirty(slot)
             }
             ShardTimer::Flush(slot) => self.partitions.on_flush_timer(slot),
-            ShardTimer::Checkpoint => self.dirs.request_checkpoint(),
+            ShardTimer::Checkpoint => self.dirs.on_checkpoint_timer(),
             ShardTimer::Retention => self.retention.restart(),
             ShardTimer::Opening => self.opener.on_timer(now, &mut self.timers),
             ShardTimer::Cleaner => self.log_cleaner().start_scan(now),

@@ -454,6 +454,18 @@ fn retention_frees_a_disk_that_is_too_full_for_the_inventory() {
 }
 
 #[test]
+fn idle_node_reserves_the_spare_space_again() {
+    let mut world = five_segments("delete");
+    fill_disk_and_shorten_retention(&mut world);
+    world.pass(120_000);
+    world.disk.full = false;
+    world.disk.media.resize(1 << 30);
+    world.pass(120_000);
+    let (free, total) = world.disk.media.space();
+    assert!(limits::MIN_SPARE_BYTES < total - free);
+}
+
+#[test]
 fn deleting_records_uses_the_spare_space() {
     let mut world = five_segments("delete");
     fill_disk(&mut world);
