@@ -256,7 +256,13 @@ impl World {
         let Some((truth, assignment)) = truth.zip(self.observer.assignment(partition)) else {
             return false;
         };
-        if assignment.leader != id {
+        // An elected replica that ends before the hole cannot copy it, and never leads.
+        let leader = assignment.has_leader().then_some(assignment.leader);
+        let leader_log = leader.and_then(|it| self.log_of(it, partition));
+        let blocks_leader = truth.established.is_none()
+            && leader_log.is_some_and(|it| it.assigned().0 <= hole.start)
+            && self.has_failed_repair(id, partition);
+        if assignment.leader != id && !blocks_leader {
             return false;
         }
         // Compaction may have removed the earlier batches.

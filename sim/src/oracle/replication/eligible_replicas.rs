@@ -255,7 +255,9 @@ impl Replication {
             .insert((node, partition), dir)
             .is_some_and(|it| it != dir)
         {
-            *cursor = LogCursor::default();
+            // A repair may have put a filler below the start.
+            let start = scene.replica(node, partition).map(|it| it.local_start.0);
+            *cursor = LogCursor::at(start.unwrap_or(0));
         }
         let is_node_synced = scene.script.flushes_on_ack();
         let relaxed_below = match scene.ledger.has_topic_durability || is_node_synced {

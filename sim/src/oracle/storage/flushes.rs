@@ -133,12 +133,19 @@ impl Flushes {
         batches.retain(|it| !is_in_hole(it.header.base_offset) || it.is_intact(scene.media));
         checked.cursor.offset = checked.cursor.offset.max(flushed);
         check_producers(scene.node, &checked.dir, log, &batches)?;
+        let truth = key.and_then(|it| scene.truth(it));
+        let deleted_below = truth.map_or(0, |it| it.highest_start);
         for batch in batches {
             let previous = checked.file.replace(batch.file());
             let has_rolled = previous.is_some_and(|it| it != batch.file());
             if has_rolled && self.checked_names < NAMES {
                 self.checked_names += 1;
                 check_name(scene, &checked.dir, log, &batch)?;
+            }
+            // Deleted records reappear without their epochs if the inventory is lost.
+            let last = batch.header.last_offset();
+            if deleted_below <= last || 0 <= log.epoch_at(Offset(last)).0 {
+                checked.check_epoch(scene, log, &batch)?;
             }
             checked.check_batch(scene, log, batch)?;
         }
@@ -199,7 +206,7 @@ impl NodeLogs {
 }
 
 impl CheckedLog {
-    fn check_batch(&mut self, scene: &Scene<'_>, log: &Log, batch: StoredBatch) -> Verdict {
+    fn check_epoch(&self, scene: &Scene<'_>, log: &Log, batch: &StoredBatch) -> Verdict {
         let dir = &self.dir;
         let node = scene.node;
         let offset = batch.header.last_offset();
@@ -210,6 +217,13 @@ impl CheckedLog {
                 "{dir} on node {node}: offset {offset} has leader epoch {epoch}, but the cache has {cached}"
             );
         }
+        Ok(())
+    }
+
+    fn check_batch(&mut self, scene: &Scene<'_>, log: &Log, batch: StoredBatch) -> Verdict {
+        let dir = &self.dir;
+        let node = scene.node;
+        let offset = batch.header.last_offset();
         if batch.is_synced(scene.media) {
             return Ok(());
         }

@@ -51,6 +51,10 @@ impl Oracle for Recovery {
                 .copied()
                 .max(listed.map(|it| it.log_start.0));
             let end = left.end.max(start.unwrap_or(0));
+            if left.torn && left.end < end && end < replica.assigned.0 {
+                // The reader has stopped at a hole among the deleted records, which nothing fills.
+                continue;
+            }
             // Coordinators append by themselves when members expire and transactions end.
             let ledger = scene.ledger;
             let is_internal = ledger.has_internal_writes(replica.topic, replica.id.index);

@@ -35,6 +35,8 @@ struct Timers {
     rebalance: Nanos,
     /// When it sent its first heartbeat, or its last one that the coordinator has accepted.
     renewed: Nanos,
+    /// The leader epoch of the coordinator that has accepted it.
+    renewed_in: i32,
     /// The earliest start of its rebalance timeout, while it is revoking.
     revoking_from: Option<Nanos>,
     /// The latest start: when it received the first response about its current revocation.
@@ -113,6 +115,7 @@ impl Heartbeats {
                 * MS,
             rebalance: heartbeat.rebalance_ms.unwrap_or(0) as u64 * MS,
             renewed: scene.at,
+            renewed_in: 0,
             revoking_from: None,
             revoking_by: None,
             has_left: false,
@@ -162,6 +165,9 @@ impl Heartbeats {
         };
         // The previous heartbeat counts, because after a pause a request may overtake a timer.
         let previous = std::mem::replace(&mut timers.renewed, sent.at);
+        let partition = scene.group_partition(&history.name);
+        let assignment = partition.and_then(|it| scene.assignment(it));
+        timers.renewed_in = assignment.map_or(0, |it| it.leader_epoch.0);
         if timers.revoking_from.is_some() {
             // A coordinator that has loaded the group starts the timer again.
             timers
@@ -197,6 +203,7 @@ impl Heartbeats {
         scene: &Scene<'_>,
         history: &History,
         removed: &BTreeMap<Id, Member>,
+        leader_epoch: i32,
     ) -> Verdict {
         for (id, old) in removed {
             let mut members = history.group.members();
@@ -213,7 +220,9 @@ impl Heartbeats {
                 let deadline = revoked_by
                     .unwrap_or(Nanos::MAX)
                     .min(it.renewed + it.session);
-                it.has_left || deadline <= scene.at + MS
+                // A later leader may commit the batch of a former one, which missed the heartbeat.
+                let is_from_former_leader = leader_epoch < it.renewed_in;
+                it.has_left || is_from_former_leader || deadline <= scene.at + MS
             };
             if successor.is_none() && !self.timers.get(id).is_none_or(may_be_removed) {
                 let name = &history.name;

@@ -164,7 +164,9 @@ impl ModernGroups {
             let removed = it.history.end_batch(scene.at);
             it.new_partitions.on_batch(&it.history);
             it.records.on_batch(&it.history)?;
-            it.heartbeats.on_removed(scene, &it.history, &removed)?;
+            let epoch = stored.header.partition_leader_epoch;
+            it.heartbeats
+                .on_removed(scene, &it.history, &removed, epoch)?;
         }
         Ok(())
     }

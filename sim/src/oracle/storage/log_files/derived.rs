@@ -22,6 +22,7 @@ struct Stored {
     header: Header,
     /// Whether it is an abort marker.
     aborts: bool,
+    is_intact: bool,
 }
 
 /// What the batches so far say about each producer.
@@ -76,7 +77,11 @@ pub(super) fn check(
         }
         let index = |suffix| beside(base, suffix).unwrap_or_default();
         check_offset_index(base, &batches, &index("index"))?;
-        check_time_index(base, &batches, &index("timeindex"))?;
+        // No repair fills a hole among the deleted records, and its timestamps may be wrong.
+        let is_deleted_hole = |it: &Stored| !it.is_intact && it.header.base_offset < start;
+        if !batches.iter().any(is_deleted_hole) {
+            check_time_index(base, &batches, &index("timeindex"))?;
+        }
         if let Some(snapshot) = beside(base, "snapshot") {
             producers.check_snapshot(base, &snapshot)?;
         }
@@ -115,6 +120,7 @@ fn batches_of(segment: &Bytes) -> Vec<Stored> {
             position,
             header,
             aborts: header.is_control() && is_abort(&batch),
+            is_intact: batch.crc_is_right(),
         });
         position += header.size();
     }
