@@ -575,7 +575,7 @@ impl Front {
         match api::start(&mut self.context, now, call) {
             Ok(ApiOutcome::Now(reply)) => self.context.reply(reply_to, reply),
             Ok(ApiOutcome::Later(waiting)) => {
-                if matches!(waiting, Waiter::Session(_) | Waiter::Share(_)) {
+                if matches!(waiting, Waiter::Session(_)) {
                     self.context.connections.release_frame(reply_to);
                 }
                 self.context.set_waiter(reply_to, Some(waiting));

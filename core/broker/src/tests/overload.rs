@@ -9,6 +9,7 @@ use ottla_protocol::{ApiKey, Uuid};
 use super::harness::{Harness, batch, opened};
 use super::produces::{fetch_at, produce_as};
 use super::quotas::frame;
+use super::share_fetches::{set_share_version, share_fetch};
 
 const FOLLOWER: &str = "broker-2";
 const SMALL_POOLS: [(&str, &str); 2] = [
@@ -242,6 +243,20 @@ fn waiting_joins_and_fetches_leave_memory_for_the_next_ones() {
         harness.flood(20, &padded(request, 300_000));
     }
     assert_eq!(harness.commands, 40);
+}
+
+#[test]
+fn share_fetch_of_a_closed_connection_leaves_no_lease() {
+    let mut harness = Harness::new();
+    set_share_version(&mut harness, 1);
+    let topic_id = harness.topic("t", 1);
+    let fetch = frame("a", ApiKey::ShareFetch, 1, |w, v| {
+        share_fetch(topic_id, 0).encode(w, v)
+    });
+    let conn = harness.flood(1, &padded(fetch, 300_000))[0];
+    assert!(harness.frames(conn).is_empty(), "the fetch waits");
+    harness.hang_up(conn);
+    assert_eq!(harness.used("client_requests"), 0);
 }
 
 #[test]

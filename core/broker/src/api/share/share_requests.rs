@@ -48,7 +48,9 @@ pub(super) fn identify(
 }
 
 /// Creates a request that does not pin the receive buffer while it waits.
-pub(super) fn detach(context: &RequestContext, call: &ApiCall, member: Member) -> ShareRequest {
+pub(super) fn detach(context: &mut RequestContext, call: &ApiCall, member: Member) -> ShareRequest {
+    // A close cancels the request without a response, which would otherwise end its lease.
+    context.connections.release_frame(call.reply_to);
     let call = ApiCall {
         // Quotas need the client id.
         head: match context.has_quotas() {
