@@ -309,6 +309,21 @@ fn hole_that_one_response_fits_is_filled_in_place_on_a_full_disk() {
 }
 
 #[test]
+fn failed_overwrite_of_a_hole_is_synced_and_tried_again() {
+    let mut world = leader_after(|it| flip(it, 4), false);
+    world.disk.write_fails = Some((0, ottla_machine::Fault::Full));
+    while world.disk.write_fails.is_some() {
+        world.serve(1, &[(2, &intact())]);
+    }
+    let media = &world.disk.media;
+    let file = media.status(&format!("t-0/{}", segment(3)));
+    let file = file.expect("the segment");
+    assert_eq!(media.durable(file.node, 0, file.len), Ok(true));
+    world.serve(10, &[(2, &intact())]);
+    assert!(world.batches("t-0") == intact());
+}
+
+#[test]
 fn copy_that_fills_the_disk_is_removed_and_tried_again() {
     for writes in 0..3 {
         let mut world = leader_after(|it| remove_segment(it, 3), false);

@@ -67,6 +67,8 @@ pub(super) struct SegmentCopy {
     files: [Option<File>; 2],
     opening: Option<(Side, File)>,
     read: Option<Bytes>,
+    /// The fault of an overwrite whose sync is next.
+    failed_overwrite: Option<Fault>,
 }
 
 impl SegmentCopy {
@@ -82,6 +84,7 @@ impl SegmentCopy {
             files: [None; 2],
             opening: None,
             read: None,
+            failed_overwrite: None,
         }
     }
 
@@ -266,7 +269,17 @@ impl SegmentCopy {
             return Ok(());
         }
         let task = self.tasks.pop_front().expect("an operation has a task");
+        let is_open = self.files[Side::Original as usize].is_some();
         match (task, result) {
+            // It may have stored every byte. The log would then find no hole, and sync nothing.
+            (Task::Write(Side::Original, ..), Err(fault @ (Fault::Busy | Fault::Full)))
+                if is_open =>
+            {
+                self.failed_overwrite = Some(fault);
+            }
+            (Task::Sync(_), Ok(_)) if let Some(fault) = self.failed_overwrite.take() => {
+                return Err(CopyFailure::Fault(fault));
+            }
             (_, Err(fault @ (Fault::Busy | Fault::Full))) => return Err(CopyFailure::Fault(fault)),
             (Task::Inspect(_), Ok(DiskOutput::Read(bytes))) => self.read = Some(bytes),
             (Task::Copy { bytes, to, is_hole }, Ok(DiskOutput::Read(read))) if !read.is_empty() => {
