@@ -157,6 +157,10 @@ impl Shard {
         // A save that started earlier may have covered the waiters too.
         let (ended, all) = (checkpoints.ended(), checkpoints.next_save().is_none());
         let is_saved = |wait| matches!(wait, Wait::Saved(save) if all || save <= ended);
+        if self.checkpointer.has_deletions() && self.dirs[dir].full.is_some() {
+            // Writes wait for the space of the deleted records.
+            self.retention.restart();
+        }
         for slot in self.checkpointer.take_deletions() {
             if self.partitions.get(slot).is_some_and(|it| it.dir == dir) {
                 self.retry_parked(now, slot, is_saved, fx);

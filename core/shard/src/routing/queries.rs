@@ -159,7 +159,7 @@ impl Shard {
 
     /// Raises the log start offset for DeleteRecords, immediately for readers. The response waits
     /// for `log-start-offset-checkpoint`, so that a crash cannot bring the records back. The next
-    /// retention check deletes the segments.
+    /// retention check deletes the segments, and on a full disk it starts immediately.
     fn delete_records(
         &mut self,
         now: Now,

@@ -473,6 +473,18 @@ fn deleting_records_uses_the_spare_space() {
 }
 
 #[test]
+fn deleting_records_frees_a_full_disk_before_the_next_retention_check() {
+    let mut world = five_segments("delete");
+    world.disk.full = true;
+    world.produce(1, 0, -1, "rejected");
+    world.run();
+    let before = segments(&world.disk);
+    assert_eq!(low_watermark(&world.query(1, 0, delete(3))), Some(3));
+    world.run();
+    assert_eq!(segments(&world.disk), before - 3);
+}
+
+#[test]
 fn compaction_leaves_the_spare_space_to_retention() {
     let mut world = five_segments("compact");
     fill_disk(&mut world);
