@@ -106,7 +106,8 @@ fn check_final_read(
     book: &Book,
     range: Range<i64>,
 ) -> Verdict {
-    let how = "the final read did not return it";
+    let start = range.start;
+    let how = &format!("the final read did not return it, and the log starts at {start}");
     for (base, acked) in book.acked.range(range.clone()) {
         let shown = book.shown.get(base);
         let shown = shown.filter(|shown| shown.last >= scene.script.horizon);
