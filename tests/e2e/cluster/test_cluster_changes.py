@@ -87,6 +87,13 @@ def logs(cluster: Cluster, topic: str) -> dict[int, set[int]]:  # noqa: F811
     return {node: {int(path.name.rsplit("-", 1)[1]) for path in broker.data.glob(f"{topic}-?")} for node, broker in cluster.nodes.items()}
 
 
+def leaders(node: Ottla, topic: str) -> dict[int, int]:
+    """The leader of each partition, according to one broker."""
+    with node.connect() as raw:
+        metadata = raw.ask("Metadata", 9, topics=[{"name": topic}], allow_auto_topic_creation=False)
+    return {it.partition_index: it.leader_id for it in metadata.topics[0].partitions}
+
+
 def test_preferred_leaders_are_elected(cluster: Cluster, letters: Producing, operator: Operator) -> None:  # noqa: F811
     preferred = {index: leader for index, (leader, _) in cluster.partitions("letters").items()}
     assert len(set(preferred.values())) == 3
@@ -97,8 +104,9 @@ def test_preferred_leaders_are_elected(cluster: Cluster, letters: Producing, ope
     wait_until(lambda: cluster.whole("letters"), "node 2 to catch up", seconds=60)
     election = operator.tools("LeaderElectionCommand", *operator.at, "--election-type", "preferred", "--all-topic-partitions")
     assert "Successfully completed leader election (PREFERRED) for partitions letters-" in election
-    led = {index: leader for index, (leader, _) in cluster.partitions("letters").items()}
-    assert led == preferred
+    # As in Kafka, the controller responds before every broker has applied the change.
+    wait_until(lambda: all(leaders(node, "letters") == preferred for node in cluster.nodes.values()),
+               f"every broker to report the leaders {preferred}")
     letters.reached()
 
 

@@ -77,7 +77,8 @@ def quorum(cluster: Mixed, tools: Tools) -> dict[int, tuple[str, str]]:
 def test_either_kind_is_killed_and_nothing_is_lost(cluster: Mixed, tools: Tools) -> None:
     cluster.topic("letters", **{"min.insync.replicas": "2"})
     writer = Writer(cluster, "letters")
-    assert cluster.leaders("letters") == [KAFKAS, 1, 2]
+    # The controller responds before every broker knows the topic.
+    assert wait_until(lambda: cluster.leaders("letters"), "a broker to know the topic") == [KAFKAS, 1, 2]
     controller = next(node for node, (_, role) in quorum(cluster, tools).items() if role == "Leader")
     for node in (KAFKAS, controller):
         writer.write(300)
