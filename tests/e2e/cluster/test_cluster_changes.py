@@ -90,8 +90,7 @@ def logs(cluster: Cluster, topic: str) -> dict[int, set[int]]:  # noqa: F811
 def leaders(node: Ottla, topic: str) -> dict[int, int]:
     """The leader of each partition, according to one broker."""
     with node.connect() as raw:
-        metadata = raw.ask("Metadata", 9, topics=[{"name": topic}], allow_auto_topic_creation=False)
-    return {it.partition_index: it.leader_id for it in metadata.topics[0].partitions}
+        return {it.partition_index: it.leader_id for it in raw.topic(topic).partitions}
 
 
 def test_preferred_leaders_are_elected(cluster: Cluster, letters: Producing, operator: Operator) -> None:  # noqa: F811
