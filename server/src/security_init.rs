@@ -2,7 +2,7 @@
 //!
 //! Clients log in with SCRAM over TLS. Nodes authenticate each other with their certificates, which
 //! works before the cluster has any metadata. Everything is generated before the first file is
-//! written, and an existing file is never changed.
+//! written, and an existing file is never changed. A password is only in its user's own files.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -15,10 +15,13 @@ use ottla_operations::shell;
 use ottla_pki::Authority;
 use ottla_runtime::address::Address;
 use ottla_runtime::node::Failure;
+use ottla_sasl::limits::MIN_SCRAM_ITERATIONS;
+use ottla_sasl::{ScramCredential, ScramMechanism, ScramUser, Secret, random_salt};
 
 use crate::arguments::SecurityInit;
 
 const ADMIN: &str = "admin";
+const SCRAM: ScramMechanism = ScramMechanism::Sha512;
 const MECHANISM: &str = "SCRAM-SHA-512";
 /// The distance between the ports of nodes that share a host.
 const PORT_STEP: usize = 10;
@@ -40,13 +43,20 @@ struct Node<'a> {
     port: u16,
 }
 
+/// A user with a random password.
+struct User<'a> {
+    name: &'a str,
+    password: String,
+    credential: ScramCredential,
+}
+
 /// Everything that the files are derived from.
 struct Cluster<'a> {
     /// The absolute path of the output directory.
     dir: String,
     nodes: Vec<Node<'a>>,
-    /// The users and their passwords, starting with the admin.
-    users: Vec<(&'a str, String)>,
+    /// The admin comes first.
+    users: Vec<User<'a>>,
 }
 
 /// Writes the files, and prints the next steps to `out`.
@@ -119,22 +129,33 @@ fn nodes(flags: &SecurityInit) -> Result<Vec<Node<'_>>, String> {
     Ok(nodes)
 }
 
-fn users(names: &[String]) -> Result<Vec<(&str, String)>, Failure> {
-    let mut users: Vec<(&str, String)> = Vec::new();
+fn users(names: &[String]) -> Result<Vec<User<'_>>, Failure> {
+    let mut users: Vec<User<'_>> = Vec::new();
     for name in [ADMIN].into_iter().chain(names.iter().map(String::as_str)) {
         // Some file systems ignore case.
-        if !is_name(name) || users.iter().any(|it| it.0.eq_ignore_ascii_case(name)) {
+        if !is_name(name) || users.iter().any(|it| it.name.eq_ignore_ascii_case(name)) {
             return Err(Failure::Misuse(format!(
                 "--users: cannot create {name:?}: list distinct names other than {ADMIN}, made of \
                  letters, digits, dots, dashes and underscores"
             )));
         }
-        let mut password = [0; 20];
-        getrandom::fill(&mut password)
-            .map_err(|error| Failure::Broken(format!("cannot generate a password: {error}")))?;
-        users.push((name, hex::encode(password)));
+        let password = hex::encode(random::<20>()?);
+        let secret = Secret::new(&*password);
+        let salt = random_salt(random()?);
+        users.push(User {
+            name,
+            password,
+            credential: ScramCredential::from_password(SCRAM, &secret, &salt, MIN_SCRAM_ITERATIONS),
+        });
     }
     Ok(users)
+}
+
+fn random<const BYTES: usize>() -> Result<[u8; BYTES], Failure> {
+    let mut bytes = [0; BYTES];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Failure::Broken(format!("cannot generate a password: {error}")))?;
+    Ok(bytes)
 }
 
 fn is_name(text: &str) -> bool {
@@ -193,10 +214,10 @@ impl Cluster<'_> {
             add(&format!("{name}/keystore.pem"), &keystore, PRIVATE);
             add(&format!("{name}/ca.crt"), authority.certificate(), PUBLIC);
         }
-        for (user, password) in &self.users {
-            let (java, kcat) = (self.java(user, password), self.kcat(user, password));
-            add(&format!("{user}.properties"), &java, PRIVATE);
-            add(&format!("{user}.kcat.conf"), &kcat, PRIVATE);
+        for User { name, password, .. } in &self.users {
+            let (java, kcat) = (self.java(name, password), self.kcat(name, password));
+            add(&format!("{name}.properties"), &java, PRIVATE);
+            add(&format!("{name}.kcat.conf"), &kcat, PRIVATE);
         }
         Ok(files)
     }
@@ -269,10 +290,10 @@ impl Cluster<'_> {
         );
         if id <= self.controllers().len() {
             let users = self.users.iter();
-            let users = users.map(|(name, it)| format!("{MECHANISM}=[name={name},password={it}]"));
+            let users = users.map(|it| ScramUser::entry(SCRAM, it.name, &it.credential));
             let users = users.collect::<Vec<_>>().join(";");
             text += &format!(
-                "\n# Only the cluster's first start reads this. Remove it afterwards.\n\
+                "\n# Only the cluster's first start reads this. It contains no password.\n\
                  sasl.scram.initial.users={users}\n"
             );
         }
@@ -316,7 +337,7 @@ impl Cluster<'_> {
             text += &format!("     ottla serve --config {file}   # on {host}\n");
         }
         let (kcat, java) = (path("admin.kcat.conf"), path("admin.properties"));
-        let user = self.users.get(1).map_or("alice", |user| user.0);
+        let user = self.users.get(1).map_or("alice", |user| user.name);
         let grant = format!("--principal {user} --producer --topic orders");
         text += &format!(
             "\n2. Connect as the super user {ADMIN}:\n     \

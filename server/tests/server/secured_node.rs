@@ -215,6 +215,12 @@ fn generated_cluster_starts_and_enforces_acls() {
                 "{name}"
             );
         }
+        let settings = fs::read_to_string(out.join("node-1/server.properties")).unwrap();
+        for user in ["admin", "alice"] {
+            let client = fs::read_to_string(out.join(format!("{user}.kcat.conf"))).unwrap();
+            let (_, password) = client.trim().rsplit_once("sasl.password=").unwrap();
+            assert!(!settings.contains(password) && !settings.contains("password="));
+        }
         let key = fs::read(out.join("ca.key")).unwrap();
         assert_eq!(run(dir.path(), &init).0, 2);
         assert_eq!(fs::read(out.join("ca.key")).unwrap(), key);

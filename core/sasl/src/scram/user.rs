@@ -1,5 +1,8 @@
 //! Users in the syntax of `kafka-storage format --add-scram`.
 //!
+//! A client can log in with Kafka's `saltedpassword` as with the password. Ottla therefore also
+//! takes `storedkey` and `serverkey`, which are all that the cluster stores.
+//!
 //! An error never repeats the input, because any part of a malformed entry may be a password.
 
 use std::collections::BTreeMap;
@@ -13,12 +16,24 @@ use crate::mechanism::ScramMechanism;
 use crate::outcome::ConfigError;
 use crate::secret::{Secret, SecretBytes};
 
-const KEYS: [&str; 5] = ["name", "password", "saltedpassword", "salt", "iterations"];
+const KEYS: [&str; 7] = [
+    "name",
+    "password",
+    "saltedpassword",
+    "storedkey",
+    "serverkey",
+    "salt",
+    "iterations",
+];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Password {
     Clear(Secret),
     Salted(SecretBytes),
+    Keys {
+        stored: SecretBytes,
+        server: SecretBytes,
+    },
 }
 
 /// A SCRAM user to create, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
@@ -76,17 +91,18 @@ impl ScramUser {
                 .map_err(|_| format!("{key} must be Base64"))
         };
         let salt = binary("salt")?;
-        let password = match (fields.get("password"), binary("saltedpassword")?) {
-            (Some(password), None) => Password::Clear(Secret::new(*password)),
-            (None, Some(_)) if salt.is_none() => return Err("saltedpassword needs salt".into()),
-            (None, Some(salted)) if salted.len() == mechanism.key_bytes() => {
-                Password::Salted(SecretBytes::new(salted))
-            }
-            (None, Some(_)) => {
-                let bytes = mechanism.key_bytes();
-                return Err(format!("saltedpassword must have {bytes} bytes"));
-            }
-            _ => return Err("set either password or saltedpassword".into()),
+        let derived = |key: &str| match binary(key)? {
+            None => Ok(None),
+            Some(_) if salt.is_none() => Err(format!("{key} needs salt")),
+            Some(it) if it.len() == mechanism.key_bytes() => Ok(Some(SecretBytes::new(it))),
+            Some(_) => Err(format!("{key} must have {} bytes", mechanism.key_bytes())),
+        };
+        let keys = (derived("storedkey")?, derived("serverkey")?);
+        let password = match (fields.get("password"), derived("saltedpassword")?, keys) {
+            (Some(password), None, (None, None)) => Password::Clear(Secret::new(*password)),
+            (None, Some(salted), (None, None)) => Password::Salted(salted),
+            (None, None, (Some(stored), Some(server))) => Password::Keys { stored, server },
+            _ => return Err("set password, saltedpassword, or storedkey and serverkey".into()),
         };
         let iterations = fields.get("iterations");
         let iterations = iterations.map_or(Some(MIN_SCRAM_ITERATIONS), |it| it.parse().ok());
@@ -104,6 +120,18 @@ impl ScramUser {
         })
     }
 
+    /// The entry for a credential. It contains nothing with which a client can log in.
+    pub fn entry(mechanism: ScramMechanism, name: &str, credential: &ScramCredential) -> String {
+        format!(
+            "{}=[name={name},iterations={},salt={},storedkey={},serverkey={}]",
+            mechanism.name(),
+            credential.iterations,
+            STANDARD.encode(&credential.salt),
+            STANDARD.encode(credential.stored_key.expose()),
+            STANDARD.encode(credential.server_key.expose()),
+        )
+    }
+
     /// Derives the credential. The salt comes from `random`, unless the entry has one.
     pub fn credential(&self, random: [u8; 16]) -> ScramCredential {
         let salt = self.salt.clone().unwrap_or_else(|| random_salt(random));
@@ -115,6 +143,12 @@ impl ScramUser {
             Password::Salted(salted) => {
                 ScramCredential::from_salted_password(mechanism, salted.expose(), &salt, iterations)
             }
+            Password::Keys { stored, server } => ScramCredential {
+                salt,
+                stored_key: stored.clone(),
+                server_key: server.clone(),
+                iterations,
+            },
         }
     }
 }

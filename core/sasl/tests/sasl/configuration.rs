@@ -92,6 +92,8 @@ fn scram_users_follow_the_syntax_of_kafka_storage() {
     let salt = random_salt([3; 16]);
     let expected = ScramCredential::from_password(other.mechanism, &"x]y]".into(), &salt, 4097);
     assert_eq!(other.credential([3; 16]), expected);
+    let keys = ScramUser::parse_list(&ScramUser::entry(other.mechanism, "a", &expected));
+    assert_eq!(keys.unwrap()[0].credential([4; 16]), expected);
     for body in [
         "name=a]",
         "password=hunter2]",
@@ -99,6 +101,8 @@ fn scram_users_follow_the_syntax_of_kafka_storage() {
         "name=a,password=b,hunter2=c]",
         "name=a,password=b,iterations=1]",
         "name=a,salt=AAAA,saltedpassword=hunter2]",
+        "name=a,salt=AAAA,storedkey=AAAA,serverkey=AAAA]",
+        "name=a,salt=AAAA,storedkey=xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=]",
         "name=a,password=b] SCRAM-SHA-256=[name=a,password=hunter2]",
     ] {
         let error = ScramUser::parse_list(&format!("SCRAM-SHA-256=[{body}")).unwrap_err();
