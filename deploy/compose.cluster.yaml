@@ -3,8 +3,8 @@
 #   docker compose -f deploy/compose.cluster.yaml up
 #
 # Clients on the host use 127.0.0.1:9092 to 9094, and other containers use node-1:9092 to
-# node-3:9092. The log shows the console's URL. The listeners have no authentication, so the ports
-# are published on loopback only.
+# node-3:9092. The listeners have no authentication, so the ports are published on loopback only.
+# To get the console's link, `exec console cat` the file that its log names.
 name: ottla-cluster
 
 x-container: &container

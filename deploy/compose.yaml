@@ -2,8 +2,10 @@
 #
 #   docker compose -f deploy/compose.yaml up
 #
-# Clients on the host use 127.0.0.1:9092, and other containers use ottla:9092. The log shows the
-# console's URL. The listeners have no authentication, so the ports are published on loopback only.
+# Clients on the host use 127.0.0.1:9092, and other containers use ottla:9092. The listeners have
+# no authentication, so the ports are published on loopback only. To get the console's link:
+#
+#   docker compose -f deploy/compose.yaml exec ottla cat ottla-data/console.url
 name: ottla
 
 services:

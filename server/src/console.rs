@@ -12,6 +12,8 @@ use ottla_runtime::console::{ClientRoute, ConsoleSettings};
 use ottla_runtime::node::{Failure, Node};
 use ottla_web::{HostCheck, RegistryAccess};
 
+use crate::console_link::ConsoleLink;
+
 const EXAMPLES: &str = "\
 Examples:
   ottla console
@@ -19,8 +21,8 @@ Examples:
   ottla console --sql http://127.0.0.1:8088
   ottla console -b kafka1:9092 --listen :8443 --keystore console.pem
 
-If the cluster uses SASL, each user logs in with their own credentials. Otherwise the printed URL
-contains an access token.";
+If the cluster uses SASL, each user logs in with their own credentials. Otherwise the URL contains
+an access token. Unless the output is a terminal, that URL goes to a private file, whose path is printed.";
 
 /// The arguments of `ottla console`.
 #[derive(Args, Clone, Debug)]
@@ -74,11 +76,11 @@ pub fn run(arguments: Arguments) -> u8 {
         let console = listener.serve(target);
         let console =
             console.map_err(|why| Error::failed(why).within("cannot start the console"))?;
-        let url = console.url();
-        cx.out.result(
-            &serde_json::json!({ "url": url }),
-            format!("console on {url}"),
-        )?;
+        let link = ConsoleLink::publish(console.url(), None).map_err(Error::failed)?;
+        let file = link.file.as_ref().map(|it| it.to_string_lossy());
+        let object = serde_json::json!({ "url": link.url, "token_file": file });
+        cx.out.object(&object)?;
+        link.lines().iter().try_for_each(|it| cx.out.line(it))?;
         cx.out.flush()?;
         interrupt.until(std::future::pending::<()>());
         Ok(())

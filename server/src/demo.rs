@@ -26,6 +26,7 @@ use self::addresses::Addresses;
 use self::cluster::Cluster;
 use self::orders::{GROUP, TOPIC};
 use self::worker::Worker;
+use crate::console_link::ConsoleLink;
 use crate::logging;
 use crate::open_files::raise_open_files;
 use crate::supervisor::SupervisorSetup;
@@ -58,7 +59,12 @@ fn serve(signals: SupervisorSetup, addresses: &Addresses) -> Result<bool, Box<dy
     let worker = sql_port.map(|port| Worker::start(port, &cluster.broker, directory.path()));
     let mut notes = Vec::from_iter(worker.as_ref().map(describe_worker));
     notes.extend(addresses.warning().map(String::from));
-    let welcome = welcome(&cluster, directory.path(), &notes);
+    let console = cluster
+        .broker
+        .console_url()
+        .expect("the demo has a console");
+    let link = ConsoleLink::publish(console, Some(directory.path()))?;
+    let welcome = welcome(&cluster, directory.path(), &link, &notes);
     let commanded = cluster.clone();
     let commands = thread::Builder::new().name("ottla-prompt".into());
     commands.spawn(move || match prompt::run(&commanded, &welcome) {
@@ -90,10 +96,13 @@ fn describe_worker(started: &Result<Worker, Box<dyn Error>>) -> String {
     }
 }
 
-fn welcome(cluster: &Cluster, directory: &Path, notes: &[String]) -> String {
+fn welcome(cluster: &Cluster, directory: &Path, link: &ConsoleLink, notes: &[String]) -> String {
     let notes: String = notes.iter().map(|it| format!("{it}\n")).collect();
     let broker = &cluster.broker;
-    let console = broker.console_url().expect("the demo has a console");
+    let console = match &link.file {
+        Some(file) => format!("{}\n  Its token is in {}", link.url, file.display()),
+        None => link.url.clone(),
+    };
     let registry = broker
         .schema_registry_url()
         .expect("the demo has a registry");

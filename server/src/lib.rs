@@ -8,7 +8,7 @@
 //! | Validate them and start a node | the crate [`ottla_runtime`] |
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`], [`systemd`] |
 //! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
-//! | The web console | [`console`] |
+//! | The web console | [`console`], `console_link` |
 //! | A cluster to try things on | `demo`, with the embedded cluster of the crate `ottla` |
 //! | Test a service under faults | `chaos`, with the crate [`ottla_chaos`] |
 //! | SQL, which is a separate program | [`sql`] |
@@ -26,6 +26,7 @@ pub mod check;
 pub mod command_line;
 mod configure;
 pub mod console;
+mod console_link;
 mod data_directory;
 mod demo;
 mod disk_space;

@@ -17,6 +17,7 @@ use crate::apis::NodeApis;
 use crate::arguments::Serve;
 use crate::configure::configure;
 use crate::console::NodeConsole;
+use crate::console_link::ConsoleLink;
 use crate::disk_space::WithDiskSpace;
 use crate::image::{self, layout::Layout};
 use crate::initial_topics::InitialTopics;
@@ -68,6 +69,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
             .inspect_err(|why| tracing::error!("{why}"))
             .ok()
     });
+    let mut link = None;
     let ended = node.wait(|node| {
         if let Some(topics) = topics {
             topics.create(node);
@@ -75,24 +77,26 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         let mut lines = vec![data_line(node)];
         lines.extend(crate::optimization::NOTICE.map(str::to_owned));
         lines.extend(metrics.map(|at| format!("metrics on http://{at}/metrics")));
-        lines.extend(
-            console
-                .as_ref()
-                .map(|it| format!("console on {}", it.url())),
-        );
+        link = console.as_ref().and_then(|it| publish(it.url(), node));
+        lines.extend(link.iter().flat_map(ConsoleLink::lines));
         lines.extend(apis.lines());
         lines.extend(ready_line);
         lines.extend(listener_lines(node));
         print_lines(&lines);
         systemd::ready();
     });
-    drop((console, apis));
+    drop((link, console, apis));
     drop(node);
     drop(supervisor);
     if ended? == Stopped::Unclean {
         tracing::warn!("the shutdown was not clean: the next start will recover the logs");
     }
     Ok(())
+}
+
+fn publish(console_url: &str, node: &Node) -> Option<ConsoleLink> {
+    let link = ConsoleLink::publish(console_url, node.data.first().map(|it| &*it.path));
+    link.inspect_err(|why| tracing::error!("{why}")).ok()
 }
 
 fn data_line(node: &Node) -> String {

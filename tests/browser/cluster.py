@@ -5,12 +5,12 @@ JSON result of one command. The end of the input kills all nodes.
 """
 
 import json
-import re
 import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from brokers import Broker, Ottla, free_port
+from brokers import Ottla, free_port
+from consoles import console_url
 from launcher import Cluster
 from sql import Sql
 from sql_workers import BROKER_SETTINGS, Worker
@@ -19,16 +19,12 @@ CONSOLE = ["--console", "127.0.0.1:0"]
 SETTINGS = {"offsets.topic.num.partitions": "3", "share.coordinator.state.topic.num.partitions": "3"}
 
 
-def console_url(node: Broker) -> str:
-    return re.findall(r"^console on (\S+)$", node.stdout(), re.M)[0]
-
-
 def start_cluster(cluster: Cluster) -> dict[str, str]:
     """Starts all nodes. Node 1 serves the console and the schema registry."""
     first, registry = cluster.nodes[1], f"127.0.0.1:{free_port()}"
     first.arguments += [*CONSOLE, "--schema-registry", registry]
     cluster.start()
-    return {"url": console_url(first), "bootstrap": first.address, "registry": f"http://{registry}"}
+    return {"url": console_url(first.stdout()), "bootstrap": first.address, "registry": f"http://{registry}"}
 
 
 def start_secured(cluster: Cluster, config: str) -> str:
@@ -37,7 +33,7 @@ def start_secured(cluster: Cluster, config: str) -> str:
     listeners = f"CLIENTS://{node.address},BROKERS://localhost:{free_port()},CONTROLLER://{cluster.controllers[1]}"
     cluster.configure({"listeners": listeners, "advertised.listeners": listeners, "controller.quorum.voters": cluster.static_voters})
     cluster.start()
-    return console_url(node)
+    return console_url(node.stdout())
 
 
 def start_sql(running: ExitStack) -> tuple[dict[str, str], Worker]:
@@ -47,7 +43,7 @@ def start_sql(running: ExitStack) -> tuple[dict[str, str], Worker]:
     running.callback(node.kill)
     worker = Worker(Sql(Path.cwd(), node.address), "worker-1", [], listen)
     running.callback(worker.kill)
-    return {"url": console_url(node), "bootstrap": node.address}, worker
+    return {"url": console_url(node.stdout()), "bootstrap": node.address}, worker
 
 
 def main() -> None:

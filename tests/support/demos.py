@@ -49,6 +49,8 @@ class Demo:
         self.welcome = re.sub(r"\Awarning: this build is not optimized.*\n", "", screen)
         self.variables = dict(re.findall(r"^  export (\w+)=(\S+)$", self.welcome, re.M))
         self.console = re.findall(r"^  (http://\S+)$", self.welcome, re.M)[0]
+        for file in re.findall(r"^  Its token is in (.+)$", self.welcome, re.M):
+            self.console = Path(file).read_text().strip()
         self.cli = Cli(self.home, self.variables["OTTLA_BOOTSTRAP"], self.variables)
         return self
 

@@ -38,7 +38,7 @@ pub fn page(app: &App, fields: &Fields, problem: Option<Problem>) -> Response {
             @if let Some(problem) = &problem { (notice(Tone::Bad, html! { (problem.message) })) }
             input type="hidden" name="next" value=(next(fields));
             @if app.token.is_some() {
-                p.muted { "Open the link that Ottla printed when it started, or paste the token from it." }
+                p.muted { "Open the link with the token, or paste the token from it. When Ottla started, it printed that link or the name of a file that contains it." }
                 (form::secret("Access token", "token", "off"))
             } @else {
                 p.muted { "Use your Kafka credentials. You can see and do what your ACLs allow." }

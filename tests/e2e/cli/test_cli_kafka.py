@@ -15,6 +15,7 @@ from brokers import Apache, Broker, Ottla, free_port, wait_until
 from commands import Cli
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
+from consoles import read_announcement
 from stored_records import SECONDS, commit, stored
 from test_cli_maintenance import create, leaders
 from test_cli_moves import Growing
@@ -91,7 +92,7 @@ def browser(kafka: Broker, tmp_path_factory: pytest.TempPathFactory) -> Iterator
     with Cli(tmp_path_factory.mktemp("home"), kafka.address).start("console", "--listen", "127.0.0.1:0") as process:
         try:
             assert process.stdout
-            yield console.Browser(process.stdout.readline().decode()).log_in()
+            yield console.Browser(read_announcement(process.stdout)).log_in()
         finally:
             process.kill()
 

@@ -3,6 +3,7 @@
 import html
 import http.client
 import json
+import pty
 import re
 import ssl
 from collections.abc import Callable, Iterator
@@ -16,6 +17,8 @@ import pytest
 from brokers import wait_until
 from certificates import Authority, IdentityProvider, password_of
 from commands import DEADLINE_SECONDS, Cli
+from consoles import console_url, read_announcement
+from demos import read_until
 from launcher import Cluster
 from secured import DENY, OTHER_ADDRESS, Acl, Operation, Resource, grant, revoke, secure
 from stored_records import stored
@@ -46,7 +49,7 @@ class Browser:
     """Keeps a cookie and a CSRF token, and sends the headers that a browser would."""
 
     def __init__(self, output: str, tls: ssl.SSLContext | None = None) -> None:
-        self.url = urlsplit(re.findall(r"^console on (\S+)$", output, re.M)[0])
+        self.url = urlsplit(console_url(output))
         self.tls, self.cookie, self.csrf = tls, "", ""
         self.source = "127.0.0.1"
 
@@ -136,6 +139,27 @@ def visitor(secured: Any, authority: Authority) -> Callable[[str | None], Browse
     return visit
 
 
+@pytest.mark.ottla_only
+@pytest.mark.parametrize("command", [["console", "--listen", "127.0.0.1:0"], ["serve", "--listen", "127.0.0.1:0", *CONSOLE]], ids=lambda it: it[0])
+def test_token_goes_only_to_a_terminal_or_a_private_file(broker: Any, tmp_path: Path, command: list[str]) -> None:
+    cli, log = Cli(tmp_path, broker.address, {"TMPDIR": str(tmp_path)}), tmp_path / "log"
+    with log.open("w") as output, cli.start(*command, stdout=output, stderr=output) as process:
+        try:
+            wait_until(lambda: "console on " in log.read_text(), "the console", DEADLINE_SECONDS)
+            file = Path(re.findall(r"^console token in (.+)$", log.read_text(), re.M)[0])
+            assert file.stat().st_mode & 0o777 == 0o600
+            token = Browser(log.read_text()).log_in().url.fragment.removeprefix("token=")
+        finally:
+            process.terminate()
+    assert token not in log.read_text() and not file.exists()
+    ours, theirs = pty.openpty()
+    with open(ours, "rb"), open(theirs, "wb") as terminal, cli.start(*command, stdout=terminal, stderr=terminal) as process:
+        try:
+            assert "console token in" not in read_until(ours, "/#token=")
+        finally:
+            process.terminate()
+
+
 @pytest.fixture
 def standalone(tmp_path: Path) -> Iterator[Callable[..., Browser]]:
     processes = []
@@ -143,7 +167,7 @@ def standalone(tmp_path: Path) -> Iterator[Callable[..., Browser]]:
     def start(*arguments: object) -> Browser:
         processes.append(process := Cli(tmp_path, None).start("console", "--listen", "127.0.0.1:0", *arguments))
         assert process.stdout
-        return Browser(process.stdout.readline().decode())
+        return Browser(read_announcement(process.stdout))
 
     yield start
     for process in processes:

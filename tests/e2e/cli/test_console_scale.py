@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from brokers import wait_until
 from commands import Cli
+from consoles import read_announcement
 from test_console import Browser
 
 pytestmark = [pytest.mark.nightly, pytest.mark.ottla_only]
@@ -40,7 +41,7 @@ def test_pages_stay_small_and_the_sampler_completes(own: Any, tmp_path: Path) ->
     with cli.start("console", "--listen", "127.0.0.1:0") as console:
         try:
             assert console.stdout
-            browser = Browser(console.stdout.readline().decode()).log_in()
+            browser = Browser(read_announcement(console.stdout)).log_in()
             browser.until(lambda it: "Topics 5,000" in it.text and "in 500 groups" in it.text and "Not checked" not in it.text, "/")
             for page in PAGES:
                 seconds = []

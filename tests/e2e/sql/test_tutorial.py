@@ -73,7 +73,9 @@ def test_tutorial_works_as_written(tmp_path: Path) -> None:
                 case ["sh", "demo"]:
                     program, *arguments = text.split()
                     demo = stack.enter_context(Demo(tmp_path, [tmp_path / "bin" / program, *arguments])).wait_until_ready()
-                    output = demo.welcome + shell.run("\n".join(re.findall(r"^  export .*", demo.welcome, re.M)))
+                    # The reader has a terminal, which shows the link with its token.
+                    screen = re.sub(r"http://\S+\n  Its token is in .*", demo.console, demo.welcome)
+                    output = screen + shell.run("\n".join(re.findall(r"^  export .*", demo.welcome, re.M)))
                 case ["sh"]:
                     assert demo, "without the demo's address, a command would contact the default one"
                     output = shell.run(text)
