@@ -389,7 +389,7 @@ pub struct Serve {
     #[arg(long)]
     pub http_avro_json: bool,
 
-    /// Serve the registry and the HTTP API without TLS, for a proxy that terminates it
+    /// Serve the registry, the HTTP API and the metrics without TLS, for a proxy that terminates it
     #[arg(long)]
     pub http_plaintext: bool,
 

@@ -81,6 +81,10 @@ impl NodeControl for WithDiskSpace {
         NodeControl::unready(&self.node)
     }
 
+    fn is_in_sync(&self) -> bool {
+        self.node.is_in_sync()
+    }
+
     fn snapshot(&self) -> Option<Snapshot> {
         let mut snapshot = self.node.snapshot()?;
         self.inspect(&mut snapshot);

@@ -15,6 +15,40 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The broker thread has not responded in time.
 pub(crate) struct Unresponsive;
 
+/// What a probe requires of a ready node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Check {
+    /// The replicas of a partition fill their disks together, and clients must still find a node
+    /// to read and delete records.
+    ignores_full_disk: bool,
+    /// A rolling restart must not stop the next node before this one has caught up.
+    requires_sync: bool,
+}
+
+impl Check {
+    /// Reads the query of `/readyz`. A misspelled condition must not pass as a weaker check.
+    pub(crate) fn parse(query: &str) -> Option<Check> {
+        let mut check = Check::default();
+        for parameter in query.split('&') {
+            match parameter.split_once('=') {
+                Some(("ignore", "full-disk")) => check.ignores_full_disk = true,
+                Some(("require", "in-sync")) => check.requires_sync = true,
+                Some(("ignore" | "require", _)) => return None,
+                _ => {}
+            }
+        }
+        Some(check)
+    }
+
+    fn unready(self, node: &dyn NodeControl) -> Option<String> {
+        let is_ignored = |reason: &str| self.ignores_full_disk && reason == Broker::FULL_DISK;
+        node.unready().filter(|it| !is_ignored(it)).or_else(|| {
+            let why = "some of the broker's replicas have not rejoined their ISR yet";
+            (self.requires_sync && !node.is_in_sync()).then(|| why.to_owned())
+        })
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Health {
     node: Arc<dyn NodeControl>,
@@ -30,20 +64,14 @@ impl Health {
         }
     }
 
-    /// Like [`Health::unready`], but accepts a full disk. The replicas of a partition fill their
-    /// disks together, and clients must still find a node to read and delete records.
-    pub(crate) async fn unready_for_reads(&self) -> Result<Option<String>, Unresponsive> {
-        Ok(self.unready().await?.filter(|it| it != Broker::FULL_DISK))
-    }
-
     /// Why the node is not ready, or `None` if it is.
-    pub(crate) async fn unready(&self) -> Result<Option<String>, Unresponsive> {
+    pub(crate) async fn unready(&self, check: Check) -> Result<Option<String>, Unresponsive> {
         let Health { node, querying } = self.clone();
         let query = async {
             let guard = querying.lock_owned().await;
             tokio::task::spawn_blocking(move || {
                 let _guard = guard;
-                node.unready()
+                check.unready(&*node)
             })
             .await
         };

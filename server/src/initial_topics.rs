@@ -203,6 +203,10 @@ impl NodeControl for Gated {
         self.node.unready().or_else(own)
     }
 
+    fn is_in_sync(&self) -> bool {
+        self.node.is_in_sync()
+    }
+
     fn snapshot(&self) -> Option<Snapshot> {
         self.node.snapshot()
     }

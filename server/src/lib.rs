@@ -7,7 +7,7 @@
 //! | Replace Kafka's container images | `image`, `initial_topics` |
 //! | Validate them and start a node | the crate [`ottla_runtime`] |
 //! | Run the node as a process | [`serve`], [`supervisor`], [`node_control`], [`systemd`] |
-//! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`] |
+//! | Logs and metrics | [`logging`], [`metrics`], [`metrics_help`], [`metrics_endpoint`], [`metrics_guard`] |
 //! | The web console | [`console`], `console_link` |
 //! | A cluster to try things on | `demo`, with the embedded cluster of the crate `ottla` |
 //! | Test a service under faults | `chaos`, with the crate [`ottla_chaos`] |
@@ -41,6 +41,7 @@ pub mod logging;
 mod metadata_log;
 pub mod metrics;
 pub mod metrics_endpoint;
+pub mod metrics_guard;
 pub mod metrics_help;
 mod mirror_metrics;
 pub mod node_control;

@@ -87,6 +87,12 @@ impl Snapshot {
         }
     }
 
+    /// Keeps the series all of whose labels pass. `is_visible` gets a label's name and value.
+    pub fn retain(&mut self, is_visible: impl Fn(&str, &str) -> bool) {
+        let passes = |labels: &Labels| labels.iter().all(|(name, value)| is_visible(name, value));
+        self.series.retain(|(_, labels, _)| passes(labels));
+    }
+
     /// The body of `/metrics`.
     pub fn into_text(self) -> String {
         let mut registry = Registry::default();

@@ -24,6 +24,11 @@ impl NodeControl for Metrics {
         (!self.is_copying()).then(|| "the mirror is starting, or resuming after an error".into())
     }
 
+    fn is_in_sync(&self) -> bool {
+        // A mirror has no replicas.
+        true
+    }
+
     fn snapshot(&self) -> Option<Snapshot> {
         let mut snapshot = Snapshot::default();
         self.inspect(&mut snapshot);
@@ -44,7 +49,7 @@ pub(crate) fn serve(address: Address, metrics: Metrics) -> Result<Address> {
         thread::Builder::new()
             .name("ottla-metrics".into())
             .spawn(move || {
-                let endpoint = metrics_endpoint::serve(listener, Arc::new(metrics));
+                let endpoint = metrics_endpoint::serve(listener, Arc::new(metrics), None);
                 LocalSet::new().block_on(&runtime, endpoint);
             })
     };

@@ -12,6 +12,8 @@ pub trait NodeControl: Send + Sync + 'static {
     fn stop(&self);
     /// Why the node is not ready, or `None` if it is. Blocks until the node responds.
     fn unready(&self) -> Option<String>;
+    /// Whether the node is in the ISR of all its partitions. Blocks until the node responds.
+    fn is_in_sync(&self) -> bool;
     /// The node's metrics, or `None` if it has stopped. Blocks until the node responds.
     fn snapshot(&self) -> Option<Snapshot>;
 }
@@ -27,6 +29,10 @@ impl NodeControl for NodeHandle {
             .unwrap_or(Some("the node has stopped"))
             .or_else(|| (!self.is_ready()).then_some("the node is starting or stopping"));
         first_reason(reason, self.closed_listener())
+    }
+
+    fn is_in_sync(&self) -> bool {
+        self.inspect(Broker::is_in_sync) == Some(true)
     }
 
     fn snapshot(&self) -> Option<Snapshot> {

@@ -8,7 +8,9 @@ use std::ffi::OsString;
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use ottla_runtime::address::Address;
 use ottla_runtime::configuration::Configuration;
+use ottla_runtime::metrics_access::MetricsAccess;
 use ottla_runtime::node::{Failure, Node, Stopped};
 use ottla_runtime::threads::Threads;
 use rustix::process::{Resource, getrlimit};
@@ -22,6 +24,7 @@ use crate::disk_space::WithDiskSpace;
 use crate::image::{self, layout::Layout};
 use crate::initial_topics::InitialTopics;
 use crate::logging;
+use crate::metrics_guard::MetricsGuard;
 use crate::node_control::NodeControl;
 use crate::open_files::raise_open_files;
 use crate::supervisor::SupervisorSetup;
@@ -49,7 +52,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     let apis = NodeApis::prepare(&configuration)?;
     let topics = InitialTopics::prepare(&variables, &configuration);
     systemd::starting();
-    let metrics = setup.metrics.clone();
+    let access = MetricsAccess::of(&configuration);
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
         .map_err(|error| Failure::Broken(format!("cannot get a random seed: {error}")))?;
@@ -59,7 +62,9 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
     if let Some(topics) = &topics {
         control = topics.gate(control);
     }
-    let supervisor = setup.start(control);
+    let guard = access.map(|it| MetricsGuard::new(it, node.handle()));
+    let metrics = (setup.metrics.as_ref()).map(|at| metrics_line(at, guard.as_ref()));
+    let supervisor = setup.start(control, guard);
     let supervisor = supervisor
         .map_err(|error| Failure::Broken(format!("cannot start the signal thread: {error}")))?;
     let apis = apis.start(&node)?;
@@ -76,7 +81,7 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         }
         let mut lines = vec![data_line(node)];
         lines.extend(crate::optimization::NOTICE.map(str::to_owned));
-        lines.extend(metrics.map(|at| format!("metrics on http://{at}/metrics")));
+        lines.extend(metrics);
         link = console.as_ref().and_then(|it| publish(it.url(), node));
         lines.extend(link.iter().flat_map(ConsoleLink::lines));
         lines.extend(apis.lines());
@@ -92,6 +97,15 @@ pub fn serve(flags: &Serve) -> Result<(), Failure> {
         tracing::warn!("the shutdown was not clean: the next start will recover the logs");
     }
     Ok(())
+}
+
+/// Other machines can log in only with HTTPS.
+fn metrics_line(at: &Address, guard: Option<&MetricsGuard>) -> String {
+    let has_keys = guard.is_some_and(|it| it.server_config().is_some());
+    match has_keys && !at.is_loopback() {
+        true => format!("metrics on https://{at}/metrics"),
+        false => format!("metrics on http://{at}/metrics"),
+    }
 }
 
 fn publish(console_url: &str, node: &Node) -> Option<ConsoleLink> {

@@ -21,6 +21,7 @@ use tokio::task::LocalSet;
 
 use crate::health::Health;
 use crate::metrics_endpoint;
+use crate::metrics_guard::MetricsGuard;
 use crate::node_control::NodeControl;
 use crate::systemd;
 use ottla_runtime::address::Address;
@@ -133,8 +134,12 @@ impl SupervisorSetup {
         thread.spawn(receive).map(drop)
     }
 
-    /// Starts the supervisor thread for a node.
-    pub fn start(self, node: Arc<dyn NodeControl>) -> io::Result<Supervisor> {
+    /// Starts the supervisor thread for a node. With a `guard`, the metrics need a login.
+    pub fn start(
+        self,
+        node: Arc<dyn NodeControl>,
+        guard: Option<MetricsGuard>,
+    ) -> io::Result<Supervisor> {
         let (close, closed) = oneshot::channel();
         let supervise = move || {
             let SupervisorSetup {
@@ -143,7 +148,7 @@ impl SupervisorSetup {
                 socket,
                 ..
             } = self;
-            LocalSet::new().block_on(&runtime, supervise(node, signals, socket, closed));
+            LocalSet::new().block_on(&runtime, supervise(node, guard, signals, socket, closed));
             // A query to an unresponsive node may never return, so do not wait for it.
             runtime.shutdown_background();
         };
@@ -219,6 +224,7 @@ async fn next_signal(signals: &mut [(StopSignal, unix::Signal)]) -> StopSignal {
 
 async fn supervise(
     node: Arc<dyn NodeControl>,
+    guard: Option<MetricsGuard>,
     mut signals: Vec<(StopSignal, unix::Signal)>,
     socket: Option<TcpListener>,
     mut closed: oneshot::Receiver<()>,
@@ -228,6 +234,7 @@ async fn supervise(
             Ok(listener) => drop(tokio::task::spawn_local(metrics_endpoint::serve(
                 listener,
                 node.clone(),
+                guard,
             ))),
             Err(why) => tracing::error!("metrics: cannot start the endpoint: {why}"),
         }

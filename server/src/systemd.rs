@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
-use crate::health::Health;
+use crate::health::{Check, Health};
 
 /// Reports that the node is starting. In a cluster, this lasts until the node reaches the quorum.
 pub fn starting() {
@@ -32,7 +32,7 @@ pub(crate) async fn feed_watchdog(health: Health) {
         return;
     }
     loop {
-        if health.unready().await.is_ok() {
+        if health.unready(Check::default()).await.is_ok() {
             notify(&[NotifyState::Watchdog]);
         }
         tokio::time::sleep(Duration::from_micros(timeout_us / 4)).await;

@@ -168,7 +168,10 @@ def create_token(connection: Connection, authority: Authority) -> Login:
 
 
 def metrics_page(node: Broker) -> str:
-    """The metrics of an Ottla node that was started with `--metrics`."""
+    """The metrics of an Ottla node that was started with `--metrics`, for the user of `node.login`."""
     [url] = wait_until(lambda: re.findall(r"^metrics on (\S+)$", node.stdout(), re.M), "the metrics address")
-    with urllib.request.urlopen(url, timeout=30) as response:
+    request = urllib.request.Request(url)
+    if node.login:
+        request.add_header("Authorization", "Basic " + base64.b64encode(f"{node.login.user}:{node.login.password}".encode()).decode())
+    with urllib.request.urlopen(request, timeout=30) as response:
         return str(response.read().decode())

@@ -114,6 +114,13 @@ impl Tls {
         self.server.clone()
     }
 
+    /// Like [`Tls::server_config`], but it requests no client certificate.
+    pub fn server_config_without_client_auth(&self) -> Option<Arc<ServerConfig>> {
+        let provider = self.server.as_ref()?.crypto_provider().clone();
+        let config = self.build_server(provider, ClientAuth::None);
+        Some(config.expect("the listener's configuration has the same key and suites"))
+    }
+
     /// The configuration for outgoing connections. `None` for [`Usage::Listener`].
     pub fn client_config(&self) -> Option<Arc<ClientConfig>> {
         self.client.clone()
@@ -243,7 +250,7 @@ impl Tls {
             tls.trust = Some(Arc::new(Trust::load(source, password)?));
         }
         if usage != Usage::Client {
-            tls.server = Some(tls.build_server(providers.server)?);
+            tls.server = Some(tls.build_server(providers.server, tls.client_auth)?);
         }
         if usage != Usage::Listener {
             let trust = match tls.trust.take() {
@@ -273,7 +280,11 @@ impl Tls {
         Ok(tls)
     }
 
-    fn build_server(&self, provider: Arc<CryptoProvider>) -> Result<Arc<ServerConfig>, Error> {
+    fn build_server(
+        &self,
+        provider: Arc<CryptoProvider>,
+        client_auth: ClientAuth,
+    ) -> Result<Arc<ServerConfig>, Error> {
         let identity = self.identity.as_ref().ok_or_else(|| {
             let cause = "a TLS listener needs a key and a certificate; set this, or \
                          ssl.keystore.key and ssl.keystore.certificate.chain";
@@ -293,7 +304,7 @@ impl Tls {
         let builder =
             ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let builder = builder.map_err(|error| Error::new(protocols::SUITES, error))?;
-        let builder = match (self.client_auth, self.trust.clone()) {
+        let builder = match (client_auth, self.trust.clone()) {
             (ClientAuth::None, _) => builder.with_no_client_auth(),
             (mode, Some(trust)) => {
                 let is_required = mode == ClientAuth::Required;
@@ -310,7 +321,7 @@ impl Tls {
         let mut config = builder.with_cert_resolver(resolver);
         // A resumed session skips verification and yields new tickets, so a client could outlive
         // its certificate indefinitely.
-        if self.client_auth != ClientAuth::None {
+        if client_auth != ClientAuth::None {
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }

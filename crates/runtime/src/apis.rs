@@ -84,10 +84,11 @@ impl ApiSettings {
             plaintext: flag(PLAINTEXT)?,
             avro_json: flag(AVRO_JSON)?,
         };
+        let serves_http = apis.any().is_some() || find("metrics").is_some();
         for (key, needs, has) in [
             (key, "schema-registry", apis.registry.is_some()),
             (AVRO_JSON, "http", apis.proxy.is_some()),
-            (PLAINTEXT, "schema-registry or http", apis.any().is_some()),
+            (PLAINTEXT, "schema-registry, http or metrics", serves_http),
         ] {
             let said = find(key).filter(|_| !has).map(|it| it.said(key));
             warnings.extend(said.map(|it| format!("{it} has no effect without {needs}")));

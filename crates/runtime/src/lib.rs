@@ -7,7 +7,7 @@
 //! | Validate them | [`configuration`], [`listeners`], [`quorum`], [`security`], [`address`], [`paths`], [`threads`], [`console`], [`apis`], [`host_acls`] |
 //! | Acquire resources | [`binding`], [`directory`], [`tiering`] |
 //! | Start and stop the broker | [`node`] |
-//! | Serve the node's console and APIs | [`local_node`], `own_listeners` |
+//! | Serve the node's console, APIs and metrics | [`local_node`], `own_listeners`, [`metrics_access`] |
 //!
 //! This crate has no process-wide state, so many nodes can run in one process.
 #![forbid(unsafe_code)]
@@ -21,6 +21,7 @@ pub mod host_acls;
 pub mod listeners;
 pub mod local_node;
 mod memory;
+pub mod metrics_access;
 pub mod node;
 mod own_listeners;
 pub mod paths;

@@ -178,7 +178,7 @@ pub struct NodeHandle {
     started: Instant,
     commands: CommandSender<Broker>,
     ready: Arc<AtomicBool>,
-    tls: Option<Arc<TlsListeners>>,
+    pub(crate) tls: Option<Arc<TlsListeners>>,
     pub(crate) listeners: Arc<OwnListeners>,
 }
 

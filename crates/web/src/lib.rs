@@ -40,6 +40,7 @@ pub use body::{Body, Response, complete, streamed};
 pub use caller::Caller;
 pub use credentials::{Clients, Credentials, LoginFailure, OAUTH, PASSWORD_MECHANISMS};
 pub use error::ApiError;
+pub use logins::parse as parse_authorization;
 pub use ottla_settings::local_node::RegistryOutcome;
 pub use permission::Permission;
 pub use registry_access::RegistryAccess;

@@ -144,7 +144,7 @@ impl Logins {
 }
 
 /// The user and the secret in an `Authorization` header. A token has an empty user.
-fn parse(header: &str) -> Option<(String, String)> {
+pub fn parse(header: &str) -> Option<(String, String)> {
     let (scheme, value) = header.trim().split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
         return Some((String::new(), value.trim().to_owned()));

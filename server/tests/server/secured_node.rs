@@ -550,7 +550,7 @@ fn restarted_listener_never_uses_the_store_that_a_dynamic_config_has_replaced() 
     assert!(Connection::open(&at, Some(&old)).is_err() && has_failed(&node));
     let metrics = node.said("metrics on http://")[0].trim_end_matches("/metrics");
     let readiness = || http(metrics, "GET /readyz").1;
-    assert!(readiness().contains("not ready: the listener SSL cannot load"));
+    assert!(readiness().contains("not ready: a listener cannot load"));
     let repaired = write("new.pem", "repaired");
     until("the repaired file", || {
         Connection::open(&at, Some(&repaired)).is_ok()

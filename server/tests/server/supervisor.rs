@@ -28,6 +28,10 @@ impl NodeControl for Deaf {
         None
     }
 
+    fn is_in_sync(&self) -> bool {
+        true
+    }
+
     fn snapshot(&self) -> Option<Snapshot> {
         None
     }
@@ -37,7 +41,7 @@ impl NodeControl for Deaf {
 fn second_ctrl_c_exits_immediately_but_second_sigterm_does_not() {
     if env::var_os(ALONE).is_some() {
         let setup = SupervisorSetup::prepare(None).expect("signals");
-        let _door = setup.start(Arc::new(Deaf)).expect("a thread");
+        let _door = setup.start(Arc::new(Deaf), None).expect("a thread");
         println!("open");
         loop {
             thread::park();

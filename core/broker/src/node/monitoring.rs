@@ -51,6 +51,20 @@ impl Broker {
         }
     }
 
+    /// Whether the node is in the ISR of all its partitions that have a leader. A replica that a
+    /// reassignment is adding does not count, because a restart has not taken it out of the ISR.
+    pub fn is_in_sync(&self) -> bool {
+        let Some(front) = &self.front else {
+            return false;
+        };
+        let node = &front.context.config.node_id;
+        let partitions = self.image.topics().flat_map(|it| &it.partitions);
+        partitions
+            .filter(|it| 0 <= it.leader.0)
+            .filter(|it| it.replicas.contains(node) && !it.adding.contains(node))
+            .all(|it| it.isr.contains(node))
+    }
+
     /// How many [`RefreshEndOffsets`](crate::BrokerCommand::RefreshEndOffsets) commands the node
     /// has received.
     pub fn end_offset_refreshes(&self) -> u64 {

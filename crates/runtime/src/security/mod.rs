@@ -41,6 +41,8 @@ pub(crate) use tls::{TlsListeners, setting as tls_setting};
 pub struct Security {
     /// The broker's part: the listeners' protocols and the SASL logins.
     pub config: Arc<SecurityConfig>,
+    /// Whether an anonymous client is kept from listing the topics and groups.
+    pub(crate) hides_names: bool,
     tls: Vec<TlsEntry>,
     stores: DynamicStores,
     oauth: Vec<OAuthSource>,
@@ -95,6 +97,7 @@ impl Security {
         warnings.extend(oauth.iter().filter_map(OAuthSource::warning));
         warnings.extend(warnings::find(inputs, &config, statics, &tls));
         let security = Security {
+            hides_names: hides_names(inputs, &config, statics),
             config,
             tls,
             stores,
@@ -118,6 +121,18 @@ impl Security {
             ..Security::default()
         })
     }
+}
+
+fn hides_names(inputs: Inputs<'_>, config: &SecurityConfig, statics: &StaticConfig) -> bool {
+    let mut served = inputs.served();
+    // A broker's controller listener is not meant for clients, and is often open behind a firewall.
+    if !inputs.quorum.without_clients {
+        served.truncate(inputs.listeners.client.len());
+    }
+    let is_open = served
+        .iter()
+        .any(|it| !warnings::authenticates(it, config, statics));
+    keys::has_authorizer(inputs.settings) || !is_open
 }
 
 fn config(

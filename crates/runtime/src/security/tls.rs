@@ -256,13 +256,19 @@ impl TlsListeners {
         })
     }
 
-    /// Why a listener rejects every connection, if one does.
+    /// The keys of the first open listener, for callers who log in with a password.
+    pub fn server_config_for_passwords(&self) -> Option<Arc<ServerConfig>> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let mut open = entries.iter().filter(|entry| !entry.is_closed);
+        open.find_map(|entry| entry.tls.server_config_without_client_auth())
+    }
+
+    /// Why a listener rejects every connection, if one does. The probes show it to everyone, so only
+    /// the log names the listener.
     pub fn closed_listener(&self) -> Option<String> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
-        let name = &entries.iter().find(|entry| entry.is_closed)?.name;
-        Some(format!(
-            "the listener {name} cannot load the stores of its dynamic configs; see the node's log"
-        ))
+        let why = "a listener cannot load the stores of its dynamic configs; see the node's log";
+        (entries.iter().any(|entry| entry.is_closed)).then(|| why.to_owned())
     }
 
     fn server_config(&self, index: u16) -> Arc<ServerConfig> {

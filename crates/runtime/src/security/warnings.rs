@@ -113,7 +113,11 @@ fn unused(inputs: Inputs<'_>) -> Vec<String> {
     warnings
 }
 
-fn authenticates(listener: &Served<'_>, config: &SecurityConfig, statics: &StaticConfig) -> bool {
+pub(super) fn authenticates(
+    listener: &Served<'_>,
+    config: &SecurityConfig,
+    statics: &StaticConfig,
+) -> bool {
     let protocol = config.protocol(listener.index);
     let client_auth = setting(statics, listener.name, protocol, CLIENT_AUTH);
     protocol.uses_sasl() || (protocol.uses_tls() && client_auth.as_deref() == Some("required"))

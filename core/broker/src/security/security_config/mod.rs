@@ -137,6 +137,12 @@ impl SecurityConfig {
         listener.flat_map(|it| it.plain_users.keys().map(String::as_str))
     }
 
+    /// A PLAIN user's password on each listener that has the user.
+    pub fn plain_passwords(&self, user: &str) -> impl Iterator<Item = &Secret> {
+        let listeners = self.listeners.iter();
+        listeners.filter_map(move |it| it.plain_users.get(user))
+    }
+
     /// The claim that names the user of a token, if the listener accepts tokens.
     pub fn subject_claim(&self, listener: u16) -> Option<&str> {
         let jwt = self.listeners.get(usize::from(listener))?.jwt.as_ref()?;
