@@ -169,14 +169,17 @@ class Release:
         pod.ports = {it["name"]: self.network.port(host, it["containerPort"]) for it in container["ports"]}
         pod.port = pod.ports["internal"]
         pod.environment = {it["name"]: "127.0.0.1" for it in container["env"] if it.get("valueFrom") == {"fieldRef": {"fieldPath": "status.hostIP"}}}
+        pod.environment |= {it["name"]: localize(it["value"]) for it in container["env"] if "value" in it}
         pod.arguments = [localize(word) for word in container["args"]]
-        pod.commands = [[localize(word) for word in container["startupProbe"]["exec"]["command"][1:]]]
-        probes = (container[kind]["httpGet"] for kind in ("readinessProbe", "livenessProbe"))
+        probes = (container[kind]["httpGet"] for kind in ("startupProbe", "readinessProbe", "livenessProbe"))
         pod.urls = [f"http://{pod.address_of(probe['port'])}{probe['path']}" for probe in probes]
 
     def upgrade_check(self):
         """Runs the pre-upgrade hook. The headless Service resolves to all pods."""
-        arguments = self.objects["Job", "ottla-check"]["spec"]["template"]["spec"]["containers"][0]["args"]
+        container = self.objects["Job", "ottla-check"]["spec"]["template"]["spec"]["containers"][0]
+        assert f"{self.domain}:9094" in container["args"]
         addresses = ",".join(pod.address_of("internal") for pod in self.pods)
-        assert f"{self.domain}:9094" in arguments
-        return self.pods[0].execute([word.replace(f"{self.domain}:9094", addresses) for word in arguments])
+        arguments = [word.replace(f"{self.domain}:9094", addresses) for word in container["args"]]
+        for mount in container.get("volumeMounts", ()):
+            arguments = [word.replace(mount["mountPath"], str(self.mounts[mount["name"]])) for word in arguments]
+        return self.pods[0].execute(arguments)

@@ -22,6 +22,13 @@ nodeConfig: {}
 # `schema-registry: ":8081"`. List any that it cannot see here, as `{name: replication, port: 9096}`.
 extraPorts: []
 
+# With a secret, clients need TLS, a SCRAM login and ACLs, and the nodes use mutual TLS.
+security:
+  # A secret with the keys keystore.pem and ca.crt; see docs/kubernetes.md.
+  tlsSecret: ""
+  # The subject of the certificate in keystore.pem. It is a super user.
+  nodePrincipal: User:CN=ottla
+
 # Access from outside the Kubernetes cluster: the listener EXTERNAL on port 9095, a bootstrap
 # Service, and a Service for each broker.
 external:
@@ -111,6 +118,8 @@ networkPolicy:
 podMonitor:
   enabled: false
   labels: {}
+  # Required on a secured cluster: a secret with the keys username, password and ca.crt.
+  loginSecret: ""
 
 extraEnv: []
 extraVolumes: []

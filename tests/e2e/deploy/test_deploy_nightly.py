@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import tarfile
@@ -16,6 +17,7 @@ from confluent_kafka import Producer
 
 from brokers import BINARY, ROOT, TARGET, Ottla, free_port, wait_until
 from commands import Cli
+from consoles import console_url
 from deployments import CHART, DEPLOY, HELM, PROMETHEUS, PROMTOOL, VENV, Release, compose, example, get, parse_yaml, run, template
 from launcher import start_together
 
@@ -24,6 +26,8 @@ pytestmark = [pytest.mark.ottla_only, pytest.mark.nightly]
 UNIT = DEPLOY / "systemd" / "ottla.service"
 DIGEST = f"sha256:{0:064}"
 OPEN_NODE_PORTS = {"type": "NodePort", "protocol": "PLAINTEXT"}
+SECURED = {"security": {"tlsSecret": "ottla-tls"}}
+OPEN_INSIDE = "CLIENT:SASL_SSL,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"
 SQL = {"enabled": True, "image": {"repository": "example/ottla-sql"}}
 
 
@@ -32,10 +36,22 @@ def start(containers):
     start_together(containers, pause=0.2)
 
 
+def secured_release(own, directory):
+    """A release with the manual's certificate, which is also valid for the tests' address."""
+    script = re.search(r"```sh certificate\n(.*?)```", (ROOT / "docs" / "kubernetes.md").read_text(), re.S)[1]
+    subprocess.run(["sh", "-ec", script.replace('names="', 'names="IP:127.0.0.1,')], cwd=directory, check=True, capture_output=True)
+    return Release(own, mounts={"keys": directory})
+
+
+def inside(pod, directory):
+    """The commands of `kubectl exec`."""
+    return Cli(directory, None, pod.environment)
+
+
 def admin_properties(directory):
-    """The login of the user admin, with the CA of `ottla security init`."""
+    """The login of the user admin, with the CA of `secured_release`."""
     (directory / "admin.properties").write_text(
-        f"security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location={directory}/secure/ca.crt\n"
+        f"security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.type=PEM\nssl.truststore.location={directory}/ca.crt\n"
         'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="secret";\n'
         "basic.auth.credentials.source=SASL_INHERIT\n")
     return "--command-config", "admin.properties"
@@ -48,10 +64,10 @@ def partitions_seen_by(node):
 
 
 @contextmanager
-def load(address, topic):
+def load(address, topic, settings=None):
     """Produces continuously. Yields the list of acknowledged values, and fails if a write fails."""
     acknowledged, errors, done = [], [], threading.Event()
-    producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0})
+    producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0, **(settings or {})})
 
     def write():
         for number in itertools.takewhile(lambda _: not done.wait(0.002), itertools.count()):
@@ -127,7 +143,8 @@ def test_compose_services_serve_the_host_and_the_console(own, tmp_path, file, re
     assert cli("consume", "orders", "--count", "1") == "paid\n"
     console.port = published[9091 + replicas]
     assert {len(it.replica_nodes) for it in wait_until(lambda: partitions_seen_by(console), "the topic")} == {replicas}
-    wait_until(lambda: f"http://localhost:{published[8080]}/#token=" in console.stdout(), "the console's URL")
+    wait_until(lambda: "console on " in console.stdout(), "the console's URL")
+    assert console_url(console.stdout()).startswith(f"http://localhost:{published[8080]}/#token=")
     assert "<html" in get(f"http://localhost:{published[8080]}/")
     for container in containers.values():
         assert "ignoring" not in container.stderr().lower()
@@ -203,11 +220,21 @@ def test_chart_is_valid_for_the_oldest_and_newest_kubernetes(tmp_path):
     ({"external": {**OPEN_NODE_PORTS, "sourceRanges": ["10.0.0.0/8"]}}, "ottla", "use a firewall"),
     ({"external": OPEN_NODE_PORTS, "config": {"listeners": "CLIENT://:9092, external://:9096"}}, "ottla", "remove it from listeners"),
     ({"external": {**OPEN_NODE_PORTS, "protocol": "SSL"}, "config": {"super.users": "User:ANONYMOUS"}}, "ottla", "would be the super user"),
+    ({**SECURED, "config": {"super.users": "User:admin;User:ANONYMOUS"}}, "ottla", "remove User:ANONYMOUS"),
+    ({**SECURED, "config": {"listener.security.protocol.map": OPEN_INSIDE}}, "ottla", "correct listener.security.protocol.map"),
+    ({**SECURED, "podMonitor": {"enabled": True}}, "ottla", "set podMonitor.loginSecret"),
     ({"sql": {"enabled": True}}, "ottla", "set sql.image.repository"),
     ({}, "a" * 47, "choose a release name"),
 ])
 def test_chart_rejects_bad_values(values, release, message):
     assert message in template(values, release, code=1)
+
+
+def test_pod_monitor_logs_in_over_tls():
+    manifests = parse_yaml(template({**SECURED, "podMonitor": {"enabled": True, "loginSecret": "login"}}))
+    [endpoint] = next(it["spec"]["podMetricsEndpoints"] for it in manifests if it["kind"] == "PodMonitor")
+    assert (endpoint["scheme"], endpoint["tlsConfig"]["serverName"]) == ("https", "ottla.data.svc")
+    assert endpoint["basicAuth"]["password"] == {"name": "login", "key": "password"}
 
 
 def test_sql_workers_are_optional_clients_of_the_cluster():
@@ -264,6 +291,11 @@ def test_values_of_an_earlier_chart_keep_the_user_id():
     manifests = parse_yaml(template({"podSecurityContext": None, "podLabels": None, "extraPorts": None, "external": None}))
     pod = next(it["spec"]["template"]["spec"] for it in manifests if it["kind"] == "StatefulSet")
     assert [pod["securityContext"][it] for it in ("runAsUser", "runAsGroup", "fsGroup")] == [10001] * 3
+
+
+def test_values_of_an_earlier_chart_keep_their_security():
+    config = {"listener.security.protocol.map": OPEN_INSIDE, "super.users": "User:admin;User:ANONYMOUS"}
+    assert template({"security": None, "config": config}) == template({"config": config})
 
 
 def test_only_changed_settings_restart_the_pods():
@@ -333,11 +365,32 @@ def test_node_ports_are_added_to_a_running_release(own, tmp_path):
     assert_served_externally(Cli(tmp_path, release.pods[0].address_of("external")), release)
 
 
-def test_load_balancers_serve_logins_and_the_registry(own, tmp_path):
-    Cli(tmp_path, None)("security", "init", "--hosts", "localhost", "--out", "secure")
-    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(example("secured.yaml", "external.yaml"))
+def test_secured_release_admits_only_its_nodes_to_the_internal_ports(own, tmp_path):
+    release = secured_release(own, tmp_path).apply({})
     start(release.pods)
-    Cli(tmp_path, release.pods[0].address)("user", "add", "admin", "--password-file", "-", stdin="secret")
+    inside(release.pods[0], tmp_path)("produce", "orders", "--value", "paid")
+    release.apply(example("secured.yaml"))
+    for pod in release.pods:
+        assert pod.stop() == 0
+    start(release.pods)
+    wait_until(lambda: release.upgrade_check().returncode == 0, "the upgrade check to pass", 120)
+    assert release.pods[2].stop() == 0
+    start(release.pods[2:])
+    assert inside(release.pods[2], tmp_path)("consume", "orders", "--count", 1) == "paid\n"
+
+    tls = ("-X", "security.protocol=SSL", "-X", f"ssl.ca.location={tmp_path}/ca.crt")
+    for port, flags in itertools.product(("internal", "controller"), ((), tls)):
+        assert "orders" not in Cli(tmp_path, release.pods[0].address_of(port))("topic", "list", "--timeout", "2s", *flags, code=1)
+    assert get(f"http://{release.pods[0].address_of('metrics')}/metrics") is None
+    assert "ANONYMOUS" not in json.dumps(release.objects["ConfigMap", "ottla"])
+
+
+def test_load_balancers_serve_logins_and_the_registry(own, tmp_path):
+    values = example("secured.yaml", "external.yaml")
+    values["config"]["super.users"] = "User:admin"
+    release = secured_release(own, tmp_path).apply(values)
+    start(release.pods)
+    inside(release.pods[0], tmp_path)("user", "add", "admin", "--password-file", "-", stdin="secret")
     ports = {it["name"]: release.network.port(f"ottla-1.{release.domain}", it["port"]) for it in release.objects["Service", "ottla-external"]["spec"]["ports"]}
     cli = Cli(tmp_path, f"127.0.0.1:{ports['external']}", {"OTTLA_COMMAND_CONFIG": admin_properties(tmp_path)[1]})
     cli("topic", "create", "orders", "--partitions", 3)
@@ -372,7 +425,8 @@ def prometheus(directory, targets):
     address = f"127.0.0.1:{free_port()}"
     (directory / "prometheus.yaml").write_text(json.dumps({
         "global": {"scrape_interval": "2s", "evaluation_interval": "2s"}, "rule_files": [str(DEPLOY / "prometheus" / "alerts.yaml")],
-        "scrape_configs": [{"job_name": "ottla", "static_configs": [{"targets": targets}]}]}))
+        "scrape_configs": [{"job_name": "ottla", "scheme": "https", "tls_config": {"ca_file": "ca.crt", "server_name": "ottla.data.svc"},
+                            "basic_auth": {"username": "prometheus", "password": "secret"}, "static_configs": [{"targets": targets}]}]}))
 
     def api(path, **parameters):
         body = get(f"http://{address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}")
@@ -388,16 +442,17 @@ def prometheus(directory, targets):
 
 
 def test_every_panel_and_rule_works_on_a_secured_release(own, tmp_path):
-    Cli(tmp_path, None)("security", "init", "--hosts", "localhost", "--out", "secure")
     values = example("secured.yaml")
     # Only a node with an object store has the metrics of tiered storage.
-    values["config"] |= {"remote.log.storage.system.enable": True, "remote.log.storage.url": (tmp_path / "store").as_uri()}
-    release = Release(own, mounts={"tls": tmp_path / "secure" / "node-1"}).apply(values)
+    values["config"] = {"remote.log.storage.system.enable": True, "remote.log.storage.url": (tmp_path / "store").as_uri()}
+    release = secured_release(own, tmp_path).apply(values)
     start(release.pods)
-    internal = Cli(tmp_path, release.pods[0].address)
-    internal("user", "add", "admin", "--password-file", "-", stdin="secret")
-    login = ("--bootstrap", release.pods[0].address_of("client"), *admin_properties(tmp_path))
-    wait_until(lambda: internal.run("topic", "create", "orders", "--if-not-exists", *login, code=None).returncode == 0, "the login", 60, 0.2)
+    internal = inside(release.pods[0], tmp_path)
+    internal("user", "add", "prometheus", "--password-file", "-", stdin="secret")
+    internal(*shlex.split(re.search(r"^ottla (acl add .*)", (ROOT / "docs" / "metrics.md").read_text(), re.M)[1]))
+    internal("topic", "create", "orders")
+    keystore = str(tmp_path / "keystore.pem")
+    node_client = {"security.protocol": "SSL", "ssl.ca.location": str(tmp_path / "ca.crt"), "ssl.certificate.location": keystore, "ssl.key.location": keystore}
 
     dashboard = json.loads((DEPLOY / "grafana" / "ottla.json").read_text())
     queries = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
@@ -405,7 +460,7 @@ def test_every_panel_and_rule_works_on_a_secured_release(own, tmp_path):
                 for it in dashboard["templating"]["list"] if it["type"] == "query"]
     # No mirror runs here. test_cli_standby.py scrapes its metrics.
     queries += re.findall(r"\b(?!ottla_mirror_)(?:kafka|ottla)_\w+", (DEPLOY / "prometheus" / "alerts.yaml").read_text())
-    with prometheus(tmp_path, [pod.address_of("metrics") for pod in release.pods]) as api, load(release.pods[0].address, "orders"):
+    with prometheus(tmp_path, [pod.address_of("metrics") for pod in release.pods]) as api, load(release.pods[0].address, "orders", node_client):
         internal("consume", "orders", "--group", "billing", "--count", 10)
         internal("consume", "orders", "--share-group", "workers", "--count", 10)
         for query in queries:

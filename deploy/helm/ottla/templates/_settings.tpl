@@ -38,6 +38,9 @@
 {{- if $values.console.enabled -}}
 {{- $_ := set $settings "console" "127.0.0.1:8080" -}}
 {{- end -}}
+{{- if include "ottla.tlsSecret" $root -}}
+{{- $_ := mergeOverwrite $settings (include "ottla.securedSettings" $root | fromYaml) -}}
+{{- end -}}
 {{- range $overrides := list $values.config (get $values.nodeConfig (toString $id) | default dict) -}}
 {{- range $key, $value := $overrides -}}
 {{- if eq $key "node.id" -}}
@@ -45,6 +48,9 @@
 {{- end -}}
 {{- $_ := set $settings $key $value -}}
 {{- end -}}
+{{- end -}}
+{{- if include "ottla.tlsSecret" $root -}}
+{{- include "ottla.authorizeNodes" (list $values.security $settings) -}}
 {{- end -}}
 {{- with include "ottla.external" $root | fromJson -}}
 {{- include "ottla.addExternalListener" (list . $id $settings) -}}

@@ -9,3 +9,7 @@ data:
   {{ include "ottla.name" $ }}-{{ . }}.properties: |
     {{- include "ottla.settings" (list $ .) | trim | nindent 4 }}
   {{- end }}
+  {{- if include "ottla.tlsSecret" . }}
+  client.properties: |
+    {{- include "ottla.nodeClient" . | nindent 4 }}
+  {{- end }}

@@ -1,4 +1,8 @@
 {{- if .Values.podMonitor.enabled -}}
+{{- $login := .Values.podMonitor.loginSecret -}}
+{{- if and (not $login) (or (include "ottla.tlsSecret" .) (get .Values.config "authorizer.class.name")) -}}
+{{- fail "the metrics of a secured cluster need a login: set podMonitor.loginSecret to a secret with the keys username, password and ca.crt" -}}
+{{- end -}}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -13,6 +17,18 @@ spec:
     matchLabels: {{- include "ottla.nodes" . | nindent 6 }}
   podMetricsEndpoints:
     - port: metrics
+      {{- with $login }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- if ne (get $.Values.config "http-plaintext" | toString) "true" }}
+      scheme: https
+      tlsConfig:
+        ca: {secret: {name: {{ quote . }}, key: ca.crt}}
+        # Prometheus dials a pod's IP address, which no certificate names.
+        serverName: {{ include "ottla.name" $ }}.{{ $.Release.Namespace }}.svc
+      {{- end }}
+      {{- end }}
       relabelings:
         # The alert rules expect one job per cluster, with a name that starts with "ottla".
         - {targetLabel: job, replacement: "ottla/{{ .Release.Namespace }}/{{ .Release.Name }}"}

@@ -1,4 +1,5 @@
 {{- $name := include "ottla.name" . -}}
+{{- $secret := include "ottla.tlsSecret" . -}}
 {{- include "ottla.checkStorage" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -60,6 +61,11 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            # For the commands of `kubectl exec`. The certificate has this name.
+            - {name: OTTLA_BOOTSTRAP, value: "$(POD_NAME).{{ include "ottla.domain" . }}:9094"}
+            {{- if $secret }}
+            - {name: OTTLA_COMMAND_CONFIG, value: /etc/ottla/nodes/client.properties}
+            {{- end }}
             {{- if include "ottla.external" . | fromJson }}
             - name: HOST_IP
               valueFrom:
@@ -80,10 +86,9 @@ spec:
           # drains wait. As a readiness probe, this could take all pods out of the Service under
           # load. Killing a node does not help it to catch up, so the threshold is years.
           startupProbe:
-            exec:
-              command: [ottla, ready, --in-sync, --bootstrap, "127.0.0.1:9094"]
+            httpGet: {path: "/readyz?ignore=full-disk&require=in-sync", port: metrics}
             periodSeconds: 5
-            timeoutSeconds: 30
+            timeoutSeconds: 5
             failureThreshold: 100000000
           # The disks of replicas fill together, and clients must still reach a pod to delete data.
           readinessProbe:
@@ -99,6 +104,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/ottla}
             - {name: settings, mountPath: /etc/ottla/nodes, readOnly: true}
+            {{- if $secret }}
+            - {name: keys, mountPath: /etc/ottla/keys, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -106,6 +114,9 @@ spec:
         - name: settings
           configMap:
             name: {{ $name }}
+        {{- with $secret }}
+        - {name: keys, secret: {secretName: {{ quote . }}}}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -1,4 +1,5 @@
 {{- if .Values.upgradeCheck.enabled -}}
+{{- $secret := include "ottla.tlsSecret" . -}}
 # A StatefulSet restarts its last pod even while another one is down, which would stop writes.
 apiVersion: batch/v1
 kind: Job
@@ -24,7 +25,19 @@ spec:
       containers:
         - name: check
           {{- include "ottla.container" . | nindent 10 }}
-          args: [ready, --cluster, --wait, "{{ .Values.upgradeCheck.timeoutSeconds }}s", --bootstrap, "{{ include "ottla.domain" . }}:9094"]
+          {{- $args := list "ready" "--cluster" "--wait" (printf "%vs" .Values.upgradeCheck.timeoutSeconds) "--bootstrap" (printf "%s:9094" (include "ottla.domain" .)) }}
+          {{- if $secret }}
+          {{- range include "ottla.nodeClient" . | splitList "\n" }}
+          {{- $args = concat $args (list "-X" .) }}
+          {{- end }}
+          {{- end }}
+          args: {{ toJson $args }}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
+      {{- with $secret }}
+          volumeMounts:
+            - {name: keys, mountPath: /etc/ottla/keys, readOnly: true}
+      volumes:
+        - {name: keys, secret: {secretName: {{ quote . }}}}
+      {{- end }}
 {{- end }}
