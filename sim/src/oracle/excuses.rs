@@ -15,6 +15,8 @@ use crate::script::applications::{Action, Step};
 use crate::script::share::{ShareOperation, share_group_name};
 use crate::script::{Fault, MS, Nanos, Operation, Place};
 
+/// The default of `offsets.retention.absent.groups`, which exceeds the groups of any run.
+const ABSENT_GROUPS: u64 = 200;
 /// The default of `offsets.retention.check.interval.ms`.
 const CHECKS: u64 = 600_000;
 /// The default of `offsets.topic.num.partitions`.
@@ -100,7 +102,8 @@ pub(super) fn may_have_checked_expiry(scene: &Scene<'_>) -> bool {
 /// Whether a commit that was written between these times may have expired at `now`.
 pub(super) fn may_have_expired(scene: &Scene<'_>, from: Nanos, to: Nanos, now: Nanos) -> bool {
     let retention_ms = setting(scene, "offsets.retention.minutes", RETENTION) * 60_000;
-    scene.clock.aged(from, to, now) >= retention_ms as i64
+    let limit = setting(scene, "offsets.retention.absent.groups", ABSENT_GROUPS);
+    limit < ABSENT_GROUPS && scene.clock.aged(from, to, now) >= retention_ms as i64
 }
 
 /// Whether a producer whose last batch has this timestamp may have expired by now.

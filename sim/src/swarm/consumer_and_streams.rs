@@ -131,6 +131,7 @@ fn settings(stream: &mut Stream, script: &mut Script) -> u64 {
         script.set("offsets.retention.minutes", 1);
         let interval = stream.size(200, 5_000);
         script.set("offsets.retention.check.interval.ms", interval);
+        super::members::limit_absent_groups(script, interval);
     }
     session
 }

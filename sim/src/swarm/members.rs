@@ -139,7 +139,15 @@ fn settings(stream: &mut Stream, script: &mut Script) {
         script.set("offsets.retention.check.interval.ms", interval);
         if stream.coin() {
             script.set("offsets.retention.minutes", 1);
+            limit_absent_groups(script, interval);
         }
+    }
+}
+
+/// Lets the offsets of all absent groups expire, of all but one, or of none.
+pub(super) fn limit_absent_groups(script: &mut Script, choice: u64) {
+    if let Some(limit) = [0, 1].get(choice as usize % 3) {
+        script.set("offsets.retention.absent.groups", limit);
     }
 }
 

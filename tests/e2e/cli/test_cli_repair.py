@@ -143,6 +143,7 @@ def test_doctor_leads_to_the_repair_of_committed_offsets(single: Broker, tmp_pat
 
     shown = cli(*shlex.split(wait_until(findings, "the finding", 60, pause=0.1)[0]["fix"])[1:], code=1)
     [command] = [line for line in shown.splitlines() if "--accept-loss" in line]
+    cli.error("group", "describe", "billing", "--timeout", "2s")
     assert "__consumer_offsets-0: gave up offset " in cli(*shlex.split(command)[1:])
     wait_until(lambda: not findings(), "the end of the finding", 60, pause=0.1)
     committed = {group: cli.json("group", "describe", group)[0]["offsets"][0]["offset"] for group in ("first", "billing", "last")}

@@ -150,7 +150,11 @@ fn on_timer<E: Emit>(soft: &mut GroupSoftState, turn: &mut Turn<'_, E>, timer: T
         Timer::Conversion => {}
         Timer::Share(timer) => share::on_timer(&mut soft.share, turn, timer),
         Timer::Streams(timer) => streams::on_timer(&mut soft.streams, turn, timer),
-        Timer::Expiry => offsets::expire(classic, &mut soft.expiry_cursor, turn),
+        Timer::Expiry => offsets::expire(classic, &mut soft.expiry_cursor, &mut soft.absent, turn),
+        Timer::ForcedExpiry => {
+            soft.absent.spare_none();
+            offsets::expire(classic, &mut soft.expiry_cursor, &mut soft.absent, turn);
+        }
         Timer::Deletion => offsets::remove_deleted_topics(classic, &mut soft.deletion_cursor, turn),
         Timer::Restore => restore::restore_slice(soft, turn),
         Timer::List(ticket) => list::continue_listing(classic, &mut soft.listings, turn, ticket),

@@ -10,7 +10,7 @@ use ottla_machine::{Rng, Ticket};
 use super::classic::ClassicGroups;
 use super::consumer::ConsumerGroups;
 use super::list::GroupScan;
-use super::offsets::ScanCursor;
+use super::offsets::{AbsentGroups, ScanCursor};
 use super::share::ShareGroups;
 use super::streams::StreamsGroups;
 
@@ -25,6 +25,7 @@ pub struct GroupSoftState {
     pub(super) restore_cursor: Option<Arc<str>>,
     /// The position of the scan for expired offsets.
     pub(super) expiry_cursor: ScanCursor,
+    pub(super) absent: AbsentGroups,
     /// The position of the scan for offsets of deleted topics.
     pub(super) deletion_cursor: ScanCursor,
     /// ListGroups requests that need more than one slice.
@@ -40,6 +41,7 @@ impl GroupSoftState {
             streams: StreamsGroups::default(),
             restore_cursor: Some("".into()),
             expiry_cursor: ScanCursor::default(),
+            absent: AbsentGroups::default(),
             deletion_cursor: ScanCursor::default(),
             listings: BTreeMap::new(),
         }

@@ -54,6 +54,8 @@ pub struct GroupCoordinatorConfig {
     pub offset_metadata_max_bytes: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// `offsets.retention.absent.groups`.
+    pub offsets_retention_absent_groups: usize,
     /// `offsets.retention.check.interval.ms`.
     pub offsets_retention_check_interval_ms: i64,
 }
@@ -73,6 +75,7 @@ impl GroupCoordinatorConfig {
             offsets_retention_ms: statics
                 .integer("offsets.retention.minutes")
                 .saturating_mul(60_000),
+            offsets_retention_absent_groups: size("offsets.retention.absent.groups"),
             offsets_retention_check_interval_ms: statics
                 .integer("offsets.retention.check.interval.ms"),
         }
@@ -94,6 +97,8 @@ pub enum Timer {
     Conversion,
     /// The next expiration check.
     Expiry,
+    /// A test has advanced the clock to see offsets expire, so absent groups keep none. Never scheduled.
+    ForcedExpiry,
     /// Continues the scan for offsets of deleted topics.
     Deletion,
     /// Restores the next groups from the log.

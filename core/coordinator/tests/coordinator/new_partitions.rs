@@ -221,7 +221,10 @@ fn group_forgets_a_topic_together_with_its_offsets() {
                 topics: vec![("t".into(), vec![0])],
             });
         },
-        |world| world.pass(8 * 24 * 3_600_000),
+        |world| {
+            *world = world.crash(&[("offsets.retention.absent.groups", "0")]);
+            world.pass(8 * 24 * 3_600_000);
+        },
         |world| {
             world.topics(&[]);
             world.view_changed();

@@ -11,7 +11,8 @@ use crate::world::{World, consumer, errors, identity_of, pending, subscription};
 
 const ANYBODY: i32 = -1;
 const HOUR_MS: i64 = 60 * 60 * 1000;
-const AN_HOUR: &[(&str, &str)] = &[("offsets.retention.minutes", "60")];
+const KEEP_NONE: (&str, &str) = ("offsets.retention.absent.groups", "0");
+const AN_HOUR: &[(&str, &str)] = &[("offsets.retention.minutes", "60"), KEEP_NONE];
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 #[test]
@@ -206,7 +207,7 @@ fn offsets_and_group_expire_after_the_group_is_empty() {
 
 #[test]
 fn standalone_offsets_expire_individually() {
-    let mut world = World::new(&[]);
+    let mut world = World::new(&[KEEP_NONE]);
     assert_eq!(
         world.committed(identity_of("", ANYBODY), "t", 1),
         ErrorCode::None
@@ -249,7 +250,7 @@ fn ends_with_the_group(world: &World) -> bool {
 
 #[test]
 fn simple_group_is_removed_with_a_group_tombstone() {
-    let mut world = World::new(&[]);
+    let mut world = World::new(&[KEEP_NONE]);
     assert_eq!(
         world.committed(identity_of("", ANYBODY), "t", 1),
         ErrorCode::None
@@ -259,7 +260,7 @@ fn simple_group_is_removed_with_a_group_tombstone() {
     assert_eq!(world.response(ticket), Response::Deleted(Ok(())));
     assert!(ends_with_the_group(&world));
 
-    let mut world = World::new(&[]);
+    let mut world = World::new(&[KEEP_NONE]);
     assert_eq!(
         world.committed(identity_of("", ANYBODY), "t", 1),
         ErrorCode::None
@@ -312,7 +313,7 @@ fn simple_group_outlives_its_offsets_until_it_expires() {
 
 #[test]
 fn expiration_interrupted_by_a_crash_is_completed() {
-    let mut world = World::new(&[]);
+    let mut world = World::new(&[KEEP_NONE]);
     for topic in ["t", "u"] {
         assert_eq!(
             world.committed(identity_of("", ANYBODY), topic, 1),
@@ -326,7 +327,7 @@ fn expiration_interrupted_by_a_crash_is_completed() {
     for cut in before..=end {
         let mut log = world.log.clone();
         log.records.truncate(cut);
-        let mut again = World::over(log, &[]);
+        let mut again = World::over(log, &[KEEP_NONE]);
         again.now = world.now;
         again.pass(600_000);
         assert_eq!(again.state(), None, "{cut}");
@@ -337,7 +338,7 @@ fn expiration_interrupted_by_a_crash_is_completed() {
 #[test]
 fn resumed_expiration_scan_sees_commits_behind_its_cursor() {
     let most = 1024;
-    let mut world = World::new(&[]);
+    let mut world = World::new(&[KEEP_NONE]);
     world.topics(&[("t", most + 1), ("u", 2)]);
     let commit = |partitions: std::ops::Range<i32>| {
         Request::Commit(Box::new(ottla_coordinator::CommitOffsets {
@@ -475,4 +476,36 @@ fn group_deletion_removes_pending_transactional_offsets() {
     world.commit();
     assert_eq!(world.response(ticket), Response::Deleted(Ok(())));
     assert!(!world.runtime.state().has_pending("g", "t", 0));
+}
+
+#[test]
+fn absent_group_keeps_its_offsets_by_default() {
+    let mut world = World::new(&[]);
+    let (ids, _) = world.stable(1);
+    for topic in ["t", "u"] {
+        let committed = world.committed(identity_of(&ids[0], 1), topic, 9);
+        assert_eq!(committed, ErrorCode::None);
+    }
+    let _ = world.leave(&ids[0]);
+    world.pass(3 * WEEK_MS);
+    assert_eq!((world.offset("t"), world.offset("u")), (9, 9));
+}
+
+#[test]
+fn longest_absent_groups_expire_beyond_the_limit() {
+    let mut world = World::new(&[
+        ("offsets.retention.minutes", "60"),
+        ("offsets.retention.absent.groups", "2"),
+    ]);
+    let names = ["c", "a", "d", "b"];
+    let mut kept = Vec::new();
+    for name in names {
+        let mut identity = identity_of("", ANYBODY);
+        identity.group = name.into();
+        assert_eq!(world.committed(identity, "t", 1), ErrorCode::None);
+        world.pass(2 * HOUR_MS);
+        let groups = world.runtime.state().groups().keys();
+        kept.push(groups.map(|it| &**it).collect::<String>());
+    }
+    assert_eq!(kept, ["c", "ac", "ad", "bd"]);
 }

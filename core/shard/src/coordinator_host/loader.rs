@@ -10,11 +10,11 @@
 //! | AwaitingHighWatermark | the high watermark advances | Ready |
 //! | Reading | an unreadable or corrupt batch | Unreadable |
 //! | Reading | the log is closing | failed, without an error message |
-//! | Unreadable | no replica can repair it | Ready after the batch, or failed if it cannot be skipped |
+//! | Unreadable | no replica can repair it | failed, until the hole is filled or an operator gives it up |
 //! | Unreadable | otherwise | Ready, after a backoff or a repair |
 //! | Replaying | its turns, until the bytes are replayed | Ready |
 //!
-//! No intact batch is skipped: the bytes of a read start at the first batch that was not replayed
+//! No batch is skipped: the bytes of a read start at the first batch that was not replayed
 //! yet, and a read of an earlier leader epoch is discarded. Only then is a gap in the offsets known
 //! to be the work of compaction.
 
@@ -53,7 +53,7 @@ impl CoordinatorHost<'_> {
                     Err(why) => self.fail(slot, &why, fx),
                 }
             }
-            LoadState::Unreadable => self.pass_corruption(now, slot, from, fx),
+            LoadState::Unreadable => self.await_repair(now, slot, from, fx),
             LoadState::Ready if from >= log_end => self.activate(now, slot, fx),
             LoadState::Ready => {
                 let number = self.operations.next_number();
@@ -164,14 +164,15 @@ impl CoordinatorHost<'_> {
         self.set_state(slot, LoadState::Ready);
     }
 
-    /// Resumes a loader that waits for a repair, or reloads a coordinator that has not waited.
+    /// Resumes a loader that waits for a repair, or starts a failed one again.
     pub fn on_corruption_changed(&mut self, slot: u32, fx: &mut ShardEffects) {
         let partition = &self.partitions[slot];
         let Some((coordinator, log)) = partition.coordinator.as_ref().zip(partition.open_log())
         else {
             return;
         };
-        if coordinator.is_incomplete && log.corrupt_ranges().next().is_none() {
+        let has_failed = matches!(coordinator.stage, CoordinatorStage::Failed);
+        if has_failed && log.corrupt_ranges().next().is_none() {
             self.reload(slot, fx);
         } else if coordinator.can_read() {
             self.state.loading.push_back(slot);
@@ -179,29 +180,17 @@ impl CoordinatorHost<'_> {
     }
 
     /// Reads at `from` again later, unless it is known to be corrupt and no repair can be expected.
-    fn pass_corruption(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
-        let partition = &mut self.partitions[slot];
+    fn await_repair(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
+        let partition = &self.partitions[slot];
         let is_final = partition.failed_repair == Some(FailedRepair::Unrepairable);
-        let range = partition
-            .open_log()
-            .and_then(|it| it.hole_at(from))
-            .cloned();
-        let (Some(range), Some(coordinator), true) = (range, &mut partition.coordinator, is_final)
-        else {
-            return self.back_off(now, slot);
-        };
-        coordinator.is_incomplete = true;
-        let offsets = (from.0, range.offsets.end.0 - 1);
-        let name = partition.dir_name.as_str();
-        match coordinator
-            .runtime
-            .skip_offsets(name, offsets, range.why, fx)
-        {
-            Ok(()) => {
-                coordinator.runtime.skip(range.offsets.end);
-                self.resume(slot, LoadState::Ready);
+        let hole = partition.open_log().and_then(|it| it.hole_at(from));
+        match hole {
+            Some(hole) if is_final => {
+                let last = hole.offsets.end.plus(-1);
+                let why = format!("offsets {from} to {last}: {}", hole.why);
+                self.fail(slot, &why, fx);
             }
-            Err(why) => self.fail(slot, &why, fx),
+            _ => self.back_off(now, slot),
         }
     }
 

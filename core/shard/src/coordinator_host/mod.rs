@@ -7,6 +7,7 @@
 //! | (none) | this node leads the partition | Loading |
 //! | Loading | its log is read to the end | Active |
 //! | Loading | its log cannot be read | Failed |
+//! | Failed | its log has no hole left | Loading, from the start |
 //! | Active | an append was rolled back (the disk was full) | Loading, from the start |
 //! | any | this node loses leadership, the topic is deleted, the directory goes offline, the shard stops | (none) |
 //!

@@ -260,7 +260,7 @@ fn topic_deletion_and_shutdown_fail_pending_requests() {
 
 /// After a clean shutdown, opening checks only the last batch. The loader checks the others.
 #[test]
-fn corrupt_commit_loses_only_itself() {
+fn corrupt_commit_stops_the_coordinator_until_its_loss_is_accepted() {
     let mut world = world(1);
     let mut ends = Vec::new();
     let path = "__consumer_offsets-0/00000000000000000000.log";
@@ -279,6 +279,9 @@ fn corrupt_commit_loses_only_itself() {
         for setting in [Setting::clean(1), Setting::seed(1)] {
             let mut again = World::over(disk.media.clone(), cluster.clone(), setting).up();
             // The repair tries to restore the batch first.
+            again.serve(2, &[]);
+            assert!(again.committed("g").is_err(), "{:?}", again.notes);
+            again.query(OFFSETS, 0, ottla_shard::Query::AcceptLoss);
             again.serve(2, &[]);
             let mut left = vec![7; 4];
             left[damaged] = -1;
@@ -374,7 +377,7 @@ fn coordinator_waits_for_the_repair_of_a_corrupt_commit() {
     let mut outdated = intact.clone();
     outdated.pop_last();
     world.serve_repairs(20, &[(2, &outdated)]);
-    assert_eq!(world.committed("g"), Ok(vec![5; 4]), "no replica has it");
+    assert!(world.committed("g").is_err(), "no replica has it");
     world.serve_repairs(40, &[(2, &intact)]);
     assert_eq!(world.committed("g"), Ok(vec![6; 4]));
 }

@@ -574,6 +574,7 @@ mod tests {
     fn offset_does_not_expire_while_a_member_subscribes() {
         let mut rig = Rig::<Commits>::new();
         rig.set("offsets.retention.minutes", "1");
+        rig.set("offsets.retention.absent.groups", "0");
         rig.set("offsets.retention.check.interval.ms", "1");
         let a = who("a", 3);
         rig.send(join(&a));

@@ -247,6 +247,7 @@ mod tests {
     fn group_whose_offset_may_have_expired_may_be_removed() {
         let mut rig = rig();
         rig.set("offsets.retention.minutes", "1");
+        rig.set("offsets.retention.absent.groups", "0");
         passes(rig.commit(&who("", -1), 7, "x", 0));
         let then = rig.at;
         rig.at += 50_000 * MS;

@@ -266,7 +266,8 @@ fn snapshot_backs_off(scene: &Scene<'_>, rest: Rest) -> bool {
 
 /// Checks that members and offsets have expired.
 fn groups(scene: &Scene<'_>, broker: &Broker, statics: &StaticConfig, rest: Rest) -> Verdict {
-    let checked = rest.covers(statics.integer("offsets.retention.check.interval.ms"));
+    let checked = rest.covers(statics.integer("offsets.retention.check.interval.ms"))
+        && statics.integer("offsets.retention.absent.groups") == 0;
     let kept_ms = statics.integer("offsets.retention.minutes") * 60_000;
     for (partition, groups, _) in broker.groups() {
         if excuses::log_corrupted_since(scene, partition.index, 0) {

@@ -1,12 +1,13 @@
-//! Offset and group expiration (KIP-211). After `offsets.retention.minutes`, these expire:
+//! Offset and group expiration (KIP-211). After `offsets.retention.minutes`, these are overdue:
 //!
 //! - the offsets of a group that has been empty for that long;
 //! - a stable classic consumer group's offsets for topics that it does not subscribe to;
 //! - an active consumer or streams group's offsets for topics that it does not subscribe to;
 //! - offsets of that age in a group that does not use membership.
 //!
-//! The group itself is removed last. Offsets of a deleted topic are removed immediately, regardless
-//! of membership. Each pass scans all offsets in bounded slices.
+//! They expire unless [`AbsentGroups`] spares them. The group itself is removed last. Offsets of a
+//! deleted topic are removed immediately, regardless of membership. Each pass scans all offsets in
+//! bounded slices.
 //!
 //! - While members subscribe to a deleted topic, its offsets become placeholders, so that the group
 //!   recognizes the topic if it is recreated. A placeholder expires when the subscription ends.
@@ -18,6 +19,7 @@ use std::sync::Arc;
 
 use ottla_machine::{Emit, plant, sometimes};
 
+use super::absent::AbsentGroups;
 use super::fetch::is_current;
 use crate::group::classic::{ClassicGroups, SubscribedTopics};
 use crate::group::messages::ClassicGroupState;
@@ -38,10 +40,9 @@ pub(in crate::group) struct ScanCursor {
 }
 
 /// The data that a scan deletes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ScanKind {
+enum ScanKind<'a> {
     /// Expired offsets and groups.
-    Expired,
+    Expired(&'a mut AbsentGroups),
     /// The offsets of deleted topics, regardless of membership.
     Deleted,
 }
@@ -51,15 +52,17 @@ enum ScanKind {
 pub(in crate::group) fn expire<E: Emit>(
     classic: &mut ClassicGroups,
     cursor: &mut ScanCursor,
+    absent: &mut AbsentGroups,
     turn: &mut Turn<'_, E>,
 ) {
     let start = std::mem::take(cursor);
-    match scan(classic, turn, start, ScanKind::Expired) {
+    match scan(classic, turn, start, ScanKind::Expired(absent)) {
         Some(next) => {
             *cursor = next;
             turn.continue_next_turn(Timer::Expiry);
         }
         None => {
+            absent.on_scan_ended(turn);
             let check = turn.view.settings.offsets_retention_check_interval_ms;
             turn.schedule(Timer::Expiry, check);
         }
@@ -84,7 +87,7 @@ fn scan<E: Emit>(
     classic: &mut ClassicGroups,
     turn: &mut Turn<'_, E>,
     mut cursor: ScanCursor,
-    kind: ScanKind,
+    mut kind: ScanKind<'_>,
 ) -> Option<ScanCursor> {
     turn.decision.atomic = false;
     let mut left = limits::EXPIRY_COMMITS.of(turn.view.switch);
@@ -113,14 +116,13 @@ fn scan<E: Emit>(
             group,
             stored,
             state,
-            kind,
             subscribed_topics: subscribed_topics(classic.by_id.get(group), Some(stored)),
         };
-        let has_offsets = expiry.delete_offsets(turn, &mut cursor.after, &mut left);
+        let has_offsets = expiry.delete_offsets(turn, &mut kind, &mut cursor.after, &mut left);
         if cursor.after.is_some() {
             return Some(cursor);
         }
-        if kind == ScanKind::Expired {
+        if matches!(kind, ScanKind::Expired(_)) {
             delete_if_unused(classic, turn, group, stored, state, has_offsets);
         }
     }
@@ -132,7 +134,6 @@ struct GroupExpiry<'a> {
     group: &'a Arc<str>,
     stored: &'a StoredGroup,
     state: ClassicGroupState,
-    kind: ScanKind,
     subscribed_topics: SubscribedTopics,
 }
 
@@ -142,6 +143,7 @@ impl GroupExpiry<'_> {
     fn delete_offsets<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
+        kind: &mut ScanKind<'_>,
         cursor: &mut Option<(Arc<str>, i32)>,
         left: &mut usize,
     ) -> bool {
@@ -164,7 +166,7 @@ impl GroupExpiry<'_> {
                 }
                 *left -= 1;
                 *cursor = Some((Arc::clone(topic), *partition));
-                let should_delete = self.should_delete(turn, topic, commit, is_subscribed)
+                let should_delete = self.should_delete(turn, kind, topic, commit, is_subscribed)
                     && !turn.hard.has_pending(self.group, topic, *partition);
                 let is_wanted = is_subscribed
                     || (!marks_deletion(commit) && self.may_await_topic(turn, topic, commit));
@@ -205,6 +207,7 @@ impl GroupExpiry<'_> {
     fn should_delete<E: Emit>(
         &self,
         turn: &mut Turn<'_, E>,
+        kind: &mut ScanKind<'_>,
         topic: &str,
         commit: &CommittedOffset,
         is_subscribed: bool,
@@ -217,9 +220,30 @@ impl GroupExpiry<'_> {
         if !is_current(turn.view, topic, commit) {
             return true;
         }
-        let is_expired =
-            || self.kind == ScanKind::Expired && has_expired(turn, self.state, self.stored, commit);
-        !is_subscribed && (commit.is_placeholder() || is_expired())
+        match kind {
+            _ if is_subscribed => false,
+            _ if commit.is_placeholder() => true,
+            ScanKind::Deleted => false,
+            ScanKind::Expired(absent) => self.has_expired(turn, absent, commit),
+        }
+    }
+
+    fn has_expired<E: Emit>(
+        &self,
+        turn: &mut Turn<'_, E>,
+        absent: &mut AbsentGroups,
+        commit: &CommittedOffset,
+    ) -> bool {
+        let Some(since) = unused_since(self.state, self.stored, commit) else {
+            return false;
+        };
+        if commit.expire_timestamp != -1 {
+            // The client has chosen its own retention.
+            return turn.now.age_ms(commit.expire_timestamp) >= 0;
+        }
+        let retention_ms = turn.view.settings.offsets_retention_ms;
+        plant!(turn.fx, "offsets-expire-early" => let retention_ms = retention_ms / 4);
+        turn.now.age_ms(since) >= retention_ms && !absent.spares(turn, self.group, since)
     }
 }
 
@@ -257,17 +281,17 @@ fn delete_if_unused<E: Emit>(
     }
 }
 
-fn has_expired<E: Emit>(
-    turn: &Turn<'_, E>,
+/// The wall time from which the retention of an offset counts, if it does.
+fn unused_since(
     state: ClassicGroupState,
     stored: &StoredGroup,
     commit: &CommittedOffset,
-) -> bool {
+) -> Option<i64> {
     let metadata = stored.metadata.as_deref();
     let with_protocol = metadata.filter(|it| !it.protocol_type.is_empty());
     let since = match (with_protocol, state) {
         // The log has rejected the record of the empty group, so its timestamp is not stored yet.
-        (Some(metadata), ClassicGroupState::Empty) if !metadata.members.is_empty() => return false,
+        (Some(metadata), ClassicGroupState::Empty) if !metadata.members.is_empty() => return None,
         // Retention starts when the group became empty, or at a later commit. Kafka ignores the
         // commit time here, so it can expire a fresh offset. Old records have no state timestamp.
         (Some(metadata), ClassicGroupState::Empty) if metadata.since >= 0 => {
@@ -280,14 +304,7 @@ fn has_expired<E: Emit>(
         (Some(metadata), ClassicGroupState::Stable) if &*metadata.protocol_type == CONSUMER => {
             commit.commit_timestamp
         }
-        (Some(_), _) => return false,
+        (Some(_), _) => return None,
     };
-    match commit.expire_timestamp {
-        -1 => {
-            let retention_ms = turn.view.settings.offsets_retention_ms;
-            plant!(turn.fx, "offsets-expire-early" => let retention_ms = retention_ms / 4);
-            turn.now.age_ms(since) >= retention_ms
-        }
-        at => turn.now.age_ms(at) >= 0,
-    }
+    Some(since)
 }

@@ -120,6 +120,7 @@ fn fetch_that_names_a_member_needs_its_exact_epoch() {
 fn with_offsets() -> World {
     let mut world = World::new(&[
         ("offsets.retention.minutes", "1"),
+        ("offsets.retention.absent.groups", "0"),
         ("offsets.retention.check.interval.ms", "1000"),
     ]);
     assert_eq!(

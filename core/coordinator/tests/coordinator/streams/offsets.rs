@@ -99,6 +99,7 @@ fn offsets_of_inputs_are_retained_until_the_group_has_long_been_empty() {
     let mut world = world(&[
         IMMEDIATE[0],
         ("offsets.retention.minutes", "1"),
+        ("offsets.retention.absent.groups", "0"),
         ("offsets.retention.check.interval.ms", "10000"),
     ]);
     let mut a = Thread::new("a");

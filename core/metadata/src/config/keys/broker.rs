@@ -398,10 +398,12 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "offsets.commit.timeout.ms" Int "5000" [1..] High readonly
         => "How long an offset commit waits for replication before it fails.";
     "offsets.load.buffer.size" Int "5242880" [1..] High readonly;
+    "offsets.retention.absent.groups" Int "200" [0..] Medium readonly
+        => "How many groups in each partition of `__consumer_offsets` keep their offsets beyond `offsets.retention.minutes`. Those that have been absent longest expire first.";
     "offsets.retention.check.interval.ms" Long "600000" [1..] High readonly
         => "How often the group coordinator checks for expired offsets.";
     "offsets.retention.minutes" Int "10080" [1..] High readonly
-        => "Deletes the committed offsets of a group that has been empty for this long.";
+        => "A group that has been empty for this long loses its committed offsets, unless `offsets.retention.absent.groups` covers it.";
     "offsets.topic.compression.codec" Int "0" any High readonly
         => "The codec for `__consumer_offsets`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
     "offsets.topic.num.partitions" Int "50" [1..] High readonly

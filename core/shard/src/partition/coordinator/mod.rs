@@ -22,8 +22,6 @@ pub(crate) use runtime::{CoordinatorOutput, CoordinatorRequest, CoordinatorRunti
 pub(crate) struct Coordinator {
     pub runtime: CoordinatorRuntime,
     pub stage: CoordinatorStage,
-    /// Whether corruption has kept it from loading all records.
-    pub is_incomplete: bool,
 }
 
 /// See the table in [`crate::coordinator_host`].
@@ -48,7 +46,6 @@ impl Coordinator {
         Coordinator {
             runtime,
             stage: CoordinatorStage::Loading(LoadState::default()),
-            is_incomplete: false,
         }
     }
 

@@ -1,9 +1,10 @@
 //! Replays the batches of a coordinator's log into its state.
 //!
-//! A corrupt batch or an unreadable record is always logged. Earlier values of its keys stay in
-//! force, unless that could change a transaction's outcome
-//! ([`CoordinatorRuntime::tolerates_corruption`]): then the coordinator does not serve. As in
-//! Kafka, a value of an unknown version never stops it.
+//! A corrupt batch stops the load: an earlier offset, or none, could make a group skip records.
+//! An intact record that cannot be decoded is logged, because no repair would change it. Its key
+//! keeps the earlier value, unless that could change a transaction's outcome
+//! ([`CoordinatorRuntime::skips_unreadable_records`]). As in Kafka, a value of an unknown version
+//! never stops the load.
 
 use bytes::{Buf, Bytes};
 use ottla_machine::{Emit, Level, Offset, ProducerId, Spend, plant};
@@ -31,18 +32,12 @@ impl CoordinatorRuntime {
             let header = *batch.header();
             if header.next_offset() > log_end.0 {
                 // No checksum covers the base offset.
-                self.skip_corrupt(
-                    name,
-                    &header,
-                    "the batch extends beyond the log end offset",
-                    fx,
-                )?;
-                let end = self.end_offset();
-                if end.plus(i64::from(header.last_offset_delta) + 1) == log_end {
-                    self.skip(log_end);
-                }
-            } else if header.next_offset() > self.end_offset().0 {
-                // The header's record count may be corrupt.
+                return Err(format!(
+                    "the batch at offset {} extends beyond the log end offset",
+                    self.end_offset()
+                ));
+            }
+            if header.next_offset() > self.end_offset().0 {
                 let records_seen = self.replay_batch(&batch, name, fx)?.max(1);
                 fx.spend(Spend::Records, records_seen);
                 fx.spend(Spend::Bytes, header.size());
@@ -73,14 +68,14 @@ impl CoordinatorRuntime {
         let header = batch.header();
         let mut records_seen = 0;
         if !batch.crc_is_right() {
-            self.skip_corrupt(name, header, "CRC mismatch", fx)?;
-            return Ok(records_seen);
+            let offset = self.end_offset();
+            return Err(format!("the batch at offset {offset}: CRC mismatch"));
         }
         let producer = (ProducerId(header.producer_id), header.producer_epoch);
         let records = match batch.records(limits::DECOMPRESSED_BYTES) {
             Ok(records) => records,
             Err(why) => {
-                self.skip_corrupt(name, header, &why.to_string(), fx)?;
+                self.skip_unreadable(name, header, &why.to_string(), fx)?;
                 return Ok(records_seen);
             }
         };
@@ -89,7 +84,7 @@ impl CoordinatorRuntime {
             let record = match record {
                 Ok(record) => record,
                 Err(why) => {
-                    self.skip_corrupt(name, header, &why.to_string(), fx)?;
+                    self.skip_unreadable(name, header, &why.to_string(), fx)?;
                     break;
                 }
             };
@@ -103,7 +98,7 @@ impl CoordinatorRuntime {
                     Ok(ABORT) => false,
                     Ok(_) => continue,
                     Err(why) => {
-                        self.skip_corrupt(name, header, &why.to_string(), fx)?;
+                        self.skip_unreadable(name, header, &why.to_string(), fx)?;
                         continue;
                     }
                 };
@@ -117,7 +112,7 @@ impl CoordinatorRuntime {
             if let Err(why) = self.load(offset, producer, key, record.value) {
                 let is_newer = matches!(why, DecodeError::Version { .. });
                 plant!(fx, "unreadable-transaction-record-skipped" => continue);
-                if !is_newer && !self.tolerates_corruption() {
+                if !is_newer && !self.skips_unreadable_records() {
                     return Err(format!("the record at offset {offset}: {why}"));
                 }
                 let text = format!(
@@ -130,31 +125,21 @@ impl CoordinatorRuntime {
         Ok(records_seen)
     }
 
-    /// Logs a corrupt batch, or fails if this coordinator cannot do without it.
-    fn skip_corrupt(
+    /// Logs an intact batch that cannot be decoded, or fails if this coordinator needs it.
+    fn skip_unreadable(
         &self,
         name: &str,
         header: &Header,
         why: &str,
         fx: &mut ShardEffects,
     ) -> Result<(), String> {
-        self.skip_offsets(name, (header.base_offset, header.last_offset()), why, fx)
-    }
-
-    /// Like `skip_corrupt`, for the first and the last offset of the corruption.
-    pub fn skip_offsets(
-        &self,
-        name: &str,
-        (from, to): (i64, i64),
-        why: &str,
-        fx: &mut ShardEffects,
-    ) -> Result<(), String> {
-        if !self.tolerates_corruption() {
-            return Err(format!("offsets {from} to {to}: {why}"));
+        let offsets = format!("offsets {} to {}", header.base_offset, header.last_offset());
+        if !self.skips_unreadable_records() {
+            return Err(format!("{offsets}: {why}"));
         }
         let text = format!(
-            "{name}: skipping the corrupt batch at offsets {from} to {to} ({why}); its keys keep \
-             their previous values"
+            "{name}: skipping the unreadable batch at {offsets} ({why}); its keys keep their \
+             previous values"
         );
         fx.note(Level::Error, text);
         Ok(())
@@ -206,16 +191,11 @@ mod tests {
 
     /// Returns the committed offset, the end of the replay and the number of log lines.
     fn load(batches: Vec<Bytes>) -> (Option<i64>, Offset, usize) {
-        load_of(100, batches)
-    }
-
-    fn load_of(log_end: i64, batches: Vec<Bytes>) -> (Option<i64>, Offset, usize) {
         let mut coordinator = groups();
         let mut fx: Effects<Shard> = Effects::new();
         let mut bytes = Bytes::from(batches.concat());
         while !bytes.is_empty() {
-            let loaded =
-                coordinator.replay_batches(&mut bytes, Offset(log_end), "offsets-0", &mut fx);
+            let loaded = coordinator.replay_batches(&mut bytes, Offset(100), "offsets-0", &mut fx);
             loaded.expect("there are batches");
         }
         let notes = fx
@@ -232,13 +212,11 @@ mod tests {
         let good = batch(0, -1, &[(&key(1), &commit(5))]);
         let newer = batch(1, -1, &[(&key(1), &[0x7f, 0]), (&key(99), &[1])]);
         assert_eq!(load(vec![good.clone(), newer]), (Some(5), Offset(3), 1));
-        let mut corrupt = batch(4, -1, &[(&key(1), &commit(6))]).to_vec();
-        *corrupt.last_mut().expect("bytes") ^= 1;
         let after = batch(9, -1, &[(&key(99), &[1])]);
-        let all = vec![good, corrupt.into(), after];
+        let all = vec![good, after];
         assert_eq!(
             load(all),
-            (Some(5), Offset(10), 1),
+            (Some(5), Offset(10), 0),
             "offset gaps are allowed"
         );
     }
@@ -259,27 +237,16 @@ mod tests {
     }
 
     #[test]
-    fn batch_beyond_the_log_end_is_skipped() {
-        let good = batch(0, -1, &[(&key(1), &commit(5))]);
-        let misplaced = batch(1 << 20, -1, &[(&key(1), &commit(6)), (&key(99), &[1])]);
-        let after = batch(3, -1, &[(&key(99), &[1])]);
-        let all = vec![good.clone(), misplaced.clone(), after];
-        assert_eq!(load_of(4, all), (Some(5), Offset(4), 1));
-        assert_eq!(load_of(3, vec![good, misplaced]), (Some(5), Offset(3), 1));
-    }
-
-    #[test]
-    fn corrupt_record_count_is_not_trusted() {
-        let mut corrupt = batch(0, -1, &[(&key(1), &commit(5))]).to_vec();
+    fn corrupt_batch_stops_the_load() {
+        let misplaced = batch(1 << 20, -1, &[(&key(1), &commit(6))]);
+        let mut flipped = batch(0, -1, &[(&key(1), &commit(5))]).to_vec();
         // The first byte of the number of records, the header's last field.
-        corrupt[HEADER_LEN - 4] ^= 0x10;
-        let mut bytes = Bytes::from(corrupt);
-        let mut fx: Effects<Shard> = Effects::new();
-        let mut coordinator = groups();
-        coordinator
-            .replay_batches(&mut bytes, Offset(100), "offsets-0", &mut fx)
-            .expect("a batch");
-        assert_eq!(fx.spent().records, 1);
+        flipped[HEADER_LEN - 4] ^= 0x10;
+        for mut bytes in [misplaced, Bytes::from(flipped)] {
+            let mut fx: Effects<Shard> = Effects::new();
+            let loaded = groups().replay_batches(&mut bytes, Offset(100), "offsets-0", &mut fx);
+            assert!(loaded.is_err());
+        }
     }
 
     #[test]

@@ -133,10 +133,9 @@ impl CoordinatorRuntime {
         });
     }
 
-    /// Whether a corrupt batch loses only its own records. A lost offset is committed again, and a
-    /// lost acknowledgement causes a redelivery, but a partly known transaction could end with the
-    /// wrong outcome.
-    pub fn tolerates_corruption(&self) -> bool {
+    /// Whether it loads without a record that is intact, but that it cannot decode. A partly known
+    /// transaction could end with the wrong outcome.
+    pub fn skips_unreadable_records(&self) -> bool {
         !matches!(self, CoordinatorRuntime::Transactions(_))
     }
 
@@ -234,7 +233,9 @@ impl CoordinatorRuntime {
         fx: &mut ShardEffects,
     ) -> CoordinatorOutput {
         match self {
-            CoordinatorRuntime::Groups(it) => it.step(now, Cause::Expired(Timer::Expiry), log, fx),
+            CoordinatorRuntime::Groups(it) => {
+                it.step(now, Cause::Expired(Timer::ForcedExpiry), log, fx)
+            }
             CoordinatorRuntime::Transactions(it) => {
                 it.step(now, Cause::Expired(transaction::Timer::Expiry), log, fx)
             }
