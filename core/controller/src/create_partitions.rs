@@ -15,7 +15,7 @@ use crate::placement::{new_partition, spread, validate_assignments};
 use crate::soft::ControllerSoftState;
 use crate::topic_name::is_internal;
 use crate::view::DecisionContext;
-use crate::{ApiError, NewPartitions, limits, state_topics};
+use crate::{ApiError, NewPartitions, first_epochs, limits, state_topics};
 
 /// Returns the result for each item of the request.
 pub(crate) fn decide(
@@ -91,6 +91,7 @@ fn add(
         }
     };
     *remaining -= placed.len();
+    first_epochs::record_addition(draft, topic.id, first, requested.count);
     for (index, replicas) in (first..).zip(&placed) {
         let record = new_partition(draft.image(), ctx.view, topic.id, index, replicas);
         draft.push(MetadataRecord::Partition(record));

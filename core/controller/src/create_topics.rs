@@ -16,13 +16,12 @@ use crate::draft::Draft;
 use crate::features::ELR_VERSION;
 use crate::placement::{new_partition, spread, validate_assignments};
 use crate::soft::ControllerSoftState;
-use crate::topic_name::check_topic_name;
+use crate::topic_name::{IGNORES_CASE, check_topic_name};
 use crate::view::DecisionContext;
 use crate::{
-    ApiError, CreatedTopic, NewTopic, durability, internal_topics, limits, standby, state_topics,
-    tiering,
+    ApiError, CreatedTopic, NewTopic, durability, first_epochs, internal_topics, limits, standby,
+    state_topics, tiering,
 };
-use ottla_protocol::messages::PartitionRecord;
 
 /// The name of the metadata log, whose directory is next to those of the topics.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
@@ -106,13 +105,16 @@ fn create(
         let topic_name = topic.name.as_str().into();
         draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
     }
+    let epoch = draft.image().unused_leader_epoch();
+    age!(ctx.view.switch => let epoch = LeaderEpoch::AGED);
+    first_epochs::record_creation(draft, created.id, epoch, created.partitions);
     for (index, replicas) in placed.iter().enumerate() {
         let mut record = new_partition(draft.image(), view, created.id, index as i32, replicas);
         if let Some(source) = &source {
             // Clients ignore metadata with an older epoch than that of a record they have read.
-            record.leader_epoch = source.epoch.0;
+            record.leader_epoch = record.leader_epoch.max(source.epoch.0);
         }
-        age!(ctx.view.switch => let record = aged(record));
+        age!(ctx.view.switch => record.partition_epoch = LeaderEpoch::AGED.0);
         draft.push(MetadataRecord::Partition(record));
     }
     Ok(created)
@@ -120,7 +122,7 @@ fn create(
 
 fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
     check_topic_name(name).map_err(|why| (ErrorCode::InvalidTopicException, why))?;
-    if name == CLUSTER_METADATA {
+    if name.eq_ignore_ascii_case(CLUSTER_METADATA) {
         let why = format!("Cannot create topic {name}: the name is reserved for the metadata log.");
         return Err((ErrorCode::InvalidRequest, why));
     }
@@ -131,6 +133,16 @@ fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
     if let Some(other) = image.colliding_topic(name) {
         let why = format!(
             "Topic '{name}' collides with existing topic '{other}': metric names do not distinguish '.' from '_'. Choose another name."
+        );
+        return Err((ErrorCode::InvalidTopicException, why));
+    }
+    let mut brokers = image.brokers();
+    if let Some(broker) = brokers.find(|it| it.features.iter().any(|it| it.name == IGNORES_CASE))
+        && let Some(other) = image.topic_in_any_case(name)
+    {
+        let why = format!(
+            "Topic '{name}' collides with existing topic '{other}': the file system of broker {} ignores case, so both would have the same files. Choose another name.",
+            broker.id
         );
         return Err((ErrorCode::InvalidTopicException, why));
     }
@@ -197,15 +209,5 @@ fn unused_id(image: &Image, rng: &mut Rng) -> Uuid {
         if image.topic(id).is_none() {
             return id;
         }
-    }
-}
-
-/// The partition after nearly all of its epochs, for the simulator.
-fn aged(record: PartitionRecord) -> PartitionRecord {
-    let epoch = LeaderEpoch::AGED.0;
-    PartitionRecord {
-        leader_epoch: epoch,
-        partition_epoch: epoch,
-        ..record
     }
 }

@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
 use crate::view::DecisionContext;
-use crate::{ApiError, DeletedTopic, durability, state_topics, tiering};
+use crate::{ApiError, DeletedTopic, durability, first_epochs, state_topics, tiering};
 
 /// Returns the result for each item of the request.
 pub(crate) fn decide(
@@ -39,6 +39,7 @@ pub(crate) fn decide(
             Ok((name, topic_id)) => {
                 tiering::record_deletion(draft, ctx, topic_id);
                 durability::forget(draft, topic_id);
+                first_epochs::record_deletion(draft, topic_id);
                 let removed = RemoveTopicRecord { topic_id };
                 draft.push(MetadataRecord::RemoveTopic(removed));
                 results.push((Some(name), topic_id, Ok(())));

@@ -52,6 +52,7 @@ mod elect_leaders;
 mod election;
 mod fail_directories;
 mod features;
+mod first_epochs;
 mod follower_proposals;
 mod internal_topics;
 pub mod limits;
@@ -94,5 +95,5 @@ pub use security_messages::{
 pub use soft::ControllerSoftState;
 pub use standby::STANDBY_TOPICS;
 pub use tiering::TIERED_STORAGE;
-pub use topic_name::check_topic_name;
+pub use topic_name::{IGNORES_CASE, check_topic_name};
 pub use view::{ControllerView, Timer};

@@ -280,7 +280,7 @@ pub(crate) fn new_partition(
         isr,
         eligible_leader_replicas: has_elr.then_some(inactive),
         replicas: replicas.iter().map(|node| node.0).collect(),
-        leader_epoch: 0,
+        leader_epoch: image.first_epoch_of(topic_id, index).0,
         partition_epoch: 0,
         directories: replicas
             .iter()

@@ -2,6 +2,9 @@
 
 use crate::limits;
 
+/// The supported feature of a broker whose file system ignores case. It is never finalized.
+pub const IGNORES_CASE: &str = "ottla.ignores.case";
+
 /// Whether a coordinator keeps its state in the topic.
 pub(crate) fn is_internal(name: &str) -> bool {
     matches!(

@@ -226,6 +226,12 @@ impl Image {
         (**other != *name).then_some(&**other)
     }
 
+    /// A topic whose name equals this one, apart from case. It visits all names.
+    pub fn topic_in_any_case(&self, name: &str) -> Option<&str> {
+        let mut names = self.names.keys().map(|it| &**it);
+        names.find(|it| it.eq_ignore_ascii_case(name))
+    }
+
     /// A partition.
     pub fn partition(&self, id: Uuid, index: i32) -> Option<&Arc<Partition>> {
         let index = usize::try_from(index).ok()?;

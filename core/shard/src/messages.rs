@@ -123,6 +123,8 @@ pub struct Start {
     pub dir_names: Vec<Arc<str>>,
     /// Whether every configured log directory is usable.
     pub has_all_dirs: bool,
+    /// Whether the file system of a log directory ignores the case of names.
+    pub ignores_case: bool,
     /// Whether the previous shutdown was clean. If not, the logs are recovered.
     pub clean: bool,
     /// `log.flush.on.ack`: whether acknowledged means durable, unless a topic overrides it.

@@ -110,6 +110,11 @@ impl Claim {
         Ok(claim)
     }
 
+    /// Whether the file system finds the lock file under another spelling, as macOS's does.
+    pub(crate) fn ignores_case(&self) -> bool {
+        self.path.join(".LOCK").exists()
+    }
+
     /// Marks the directory as used by a node, so that it stays when the claim is dropped.
     pub fn keep(&self) {
         self.kept.set(true);

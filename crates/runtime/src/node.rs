@@ -143,6 +143,13 @@ impl Storage {
         }
     }
 
+    fn ignores_case(&self) -> bool {
+        match self {
+            Storage::Memory(_) => false,
+            Storage::Directories(claims, _) => claims.iter().any(Claim::ignores_case),
+        }
+    }
+
     /// The directory names for DescribeLogDirs, usable directories first.
     fn names(&self) -> Vec<String> {
         match self {
@@ -556,6 +563,7 @@ fn start_command(
         security: configuration.security.config.clone(),
         dirs: storage.dirs(),
         dir_names: storage.names(),
+        ignores_case: storage.ignores_case(),
         quorum: configuration.quorum.settings.clone(),
         seed,
     }

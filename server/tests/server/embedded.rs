@@ -116,6 +116,7 @@ fn start(settings: &[(&str, &str)], port: u16, life: u8) -> StartBroker {
         security: Arc::default(),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
+        ignores_case: false,
         quorum: ottla_broker::QuorumSettings::default(),
         seed: [life; 32],
     }

@@ -180,6 +180,7 @@ fn start(number: u8, port: u16, root: Dir) -> StartBroker {
         security: Arc::default(),
         dirs: vec![root],
         dir_names: vec!["data".to_owned()],
+        ignores_case: false,
         quorum: ottla_broker::QuorumSettings::default(),
         seed: [number; 32],
     }

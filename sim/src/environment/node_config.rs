@@ -68,6 +68,7 @@ pub fn start(script: &Script, node: NodeId, seed: [u8; 32]) -> StartBroker {
         controller: address(("CONTROLLER", CONTROLLER_PORT)),
         security: Arc::new(security.unwrap_or_default()),
         dirs: (0..dirs).map(handle).collect(),
+        ignores_case: false,
         dir_names: DIR_NAMES[..dirs]
             .iter()
             .map(|it| (*it).to_owned())

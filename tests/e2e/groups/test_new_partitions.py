@@ -90,3 +90,30 @@ def test_share_group_reads_a_recreated_topic_from_its_start(cluster: Cluster) ->
         wait_until(lambda: recreated <= poll(), "the records of the recreated topic", SECONDS)
     finally:
         consumer.close()
+
+
+def test_paused_consumer_reads_each_recreation_of_its_topic_from_the_start(cluster: Cluster) -> None:
+    consumer = confluent_kafka.Consumer({**cluster.servers, "group.id": GROUP, "enable.auto.commit": False})
+    client = admin.AdminClient(cluster.servers)
+    values: list[Any] = []
+
+    def poll() -> int:
+        values.extend(it.value() for it in consumer.consume(100, 0.1) if not it.error())
+        return len(values)
+
+    try:
+        consumer.assign([confluent_kafka.TopicPartition(TOPIC, 0, 0)])
+        for incarnation in range(3):
+            if incarnation:
+                consumer.pause(consumer.assignment())
+                client.delete_topics([TOPIC])[TOPIC].result(SECONDS)
+                cluster.create_topic(TOPIC, 1, 3)
+            # The old position is valid in the new log.
+            written = {f"{incarnation} {number}".encode() for number in range(10 + 10 * incarnation)}
+            produce(cluster, 0, written)
+            consumer.resume(consumer.assignment())
+            wait_until(lambda written=written: len(written) <= poll(), f"the records of incarnation {incarnation}", SECONDS)
+            assert sorted(values) == sorted(written)
+            values.clear()
+    finally:
+        consumer.close()

@@ -91,6 +91,7 @@ fn start(incarnation: u8, overrides: &[(&str, i64)]) -> StartBroker {
         security: Arc::default(),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
+        ignores_case: false,
         quorum: ottla_broker::QuorumSettings::default(),
         seed: [incarnation; 32],
     }

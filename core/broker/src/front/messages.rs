@@ -101,6 +101,8 @@ pub struct StartBroker {
     pub dirs: Vec<Dir>,
     /// Their display names.
     pub dir_names: Vec<String>,
+    /// Whether the file system of a log directory ignores the case of names.
+    pub ignores_case: bool,
     /// The random seed. It must differ in each run, because the incarnation id derives from it.
     pub seed: [u8; 32],
 }

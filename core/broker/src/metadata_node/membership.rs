@@ -15,8 +15,8 @@
 //! | Leaving | it may stop, or the controller does not know it | Left |
 
 use ottla_controller::{
-    AFTER_CRASH, Heartbeat, HeartbeatReply, READABLE_FEATURES, Registration, Request, Response,
-    STANDBY_TOPICS, TIERED_STORAGE, TOPIC_DURABILITY,
+    AFTER_CRASH, Heartbeat, HeartbeatReply, IGNORES_CASE, READABLE_FEATURES, Registration, Request,
+    Response, STANDBY_TOPICS, TIERED_STORAGE, TOPIC_DURABILITY,
 };
 use ottla_machine::{NodeId, Now, Offset, Time};
 use ottla_metadata::{ControllerNode, Endpoint, FeatureRange};
@@ -375,6 +375,9 @@ impl Membership {
         features.push(supported(STANDBY_TOPICS));
         if !booted.clean && booted.stopped_epoch.is_some() {
             features.push(supported(AFTER_CRASH));
+        }
+        if settings.ignores_case {
+            features.push(supported(IGNORES_CASE));
         }
         if tiers {
             features.push(supported(TIERED_STORAGE));

@@ -96,6 +96,7 @@ pub(crate) enum MetadataNodeEvent {
 pub(crate) struct MetadataNodeSettings {
     pub(crate) booted: Booted,
     pub(crate) root: ottla_machine::Dir,
+    pub(crate) ignores_case: bool,
     pub(crate) statics: Arc<StaticConfig>,
     pub(crate) listeners: Vec<ListenerAddress>,
     pub(crate) security: Arc<SecurityConfig>,

@@ -146,6 +146,7 @@ impl Broker {
                 .map(|(dir, _)| self.dir_name(*dir))
                 .collect(),
             has_all_dirs: self.dirs.len() == start.dir_names.len(),
+            ignores_case: start.ignores_case,
             clean: booted.all_clean(),
             flush_on_ack: settings.is("log.flush.on.ack"),
             journal_bytes: settings.integer("log.flush.journal.max.bytes") as usize,
@@ -163,6 +164,7 @@ impl Broker {
         let metadata_node = MetadataNodeSettings {
             booted,
             root: start.dirs[0],
+            ignores_case: start.ignores_case,
             statics: Arc::clone(&start.settings),
             listeners: start.listeners.clone(),
             security: Arc::clone(&start.security),

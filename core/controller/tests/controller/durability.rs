@@ -94,7 +94,11 @@ fn switch_to_durable_does_not_concern_later_incarnations() {
     let entries = world.image().configs().count();
     let topics = vec![(None, topic)];
     world.send(Request::DeleteTopics { topics });
-    assert_eq!(world.image().configs().count(), entries - 2);
+    assert_eq!(
+        world.image().configs().count(),
+        entries - 2 + 1,
+        "the deletion adds the unused leader epoch"
+    );
 }
 
 #[test]

@@ -379,8 +379,8 @@ fn topics_are_deleted_by_name_or_by_id() {
     );
     assert_eq!(
         world.log.batches,
-        [3],
-        "a decision is one batch or one transaction"
+        [4],
+        "three removals and the unused leader epoch are one batch"
     );
     assert_eq!(world.image().topic_count(), 0);
     assert!(world.image().config(&Resource::topic("c")).is_none());
@@ -449,4 +449,64 @@ fn an_internal_topic_fits_one_batch() {
     assert_eq!(create(&mut world, topic), (ErrorCode::None, Some((50, 1))));
     assert_eq!(world.log.batches, [54]);
     assert!(matches!(world.written()[0], MetadataRecord::Topic(_)));
+}
+
+fn first_epochs(world: &World, id: ottla_protocol::Uuid) -> Vec<(i32, i32)> {
+    let partitions = (0..).zip(&world.image().topic(id).unwrap().partitions);
+    let epochs = partitions.map(|(index, it)| {
+        let recorded = world.image().first_epoch_of(id, index);
+        (it.leader_epoch.0, recorded.0)
+    });
+    epochs.collect()
+}
+
+#[test]
+fn recreated_topic_starts_above_every_leader_epoch_of_its_predecessor() {
+    let mut world = World::fresh(&[]);
+    let epoch = world.join(ONE, 1, -1);
+    let old = world.topic("t", &[&[1], &[1]]);
+    assert_eq!(first_epochs(&world, old), [(0, 0); 2]);
+    world.join(ONE, 2, epoch);
+    let highest = world.partition(old, 1).leader_epoch.0;
+    assert!(0 < highest);
+    let entries = world.image().configs().count();
+
+    let mut id = old;
+    for first in highest + 1..highest + 3 {
+        let topics = vec![(None, id)];
+        world.send(Request::DeleteTopics { topics });
+        assert_eq!(world.image().configs().count(), entries + 1);
+        id = world.topic("t", &[&[1]]);
+        let topics = vec![ottla_controller::NewPartitions {
+            name: "t".to_owned(),
+            count: 2,
+            assignments: None,
+        }];
+        world.send(Request::CreatePartitions {
+            topics,
+            validate_only: false,
+        });
+        assert_eq!(first_epochs(&world, id), [(first, first); 2]);
+    }
+}
+
+#[test]
+fn names_that_differ_in_case_collide_only_if_a_broker_ignores_case() {
+    let mut world = World::one_broker(&[]);
+    let named = |world: &mut World, name| create(world, NewTopic::with_defaults(name)).0;
+    for name in ["orders", "Orders"] {
+        assert_eq!(named(&mut world, name), ErrorCode::None);
+    }
+    let broker = crate::world::registration(crate::world::TWO, 1, -1);
+    crate::durability::join(&mut world, broker, &[ottla_controller::IGNORES_CASE]);
+    assert_eq!(
+        named(&mut world, "ORDERS"),
+        ErrorCode::InvalidTopicException
+    );
+    assert_eq!(named(&mut world, "Orders"), ErrorCode::TopicAlreadyExists);
+    assert_eq!(
+        named(&mut world, "__Cluster_Metadata"),
+        ErrorCode::InvalidRequest
+    );
+    assert_eq!(named(&mut world, "Others"), ErrorCode::None);
 }

@@ -20,9 +20,7 @@ use std::sync::Arc;
 use ottla_journal::{Replay, ReplayProgress};
 use ottla_log::checkpoint::CHECKPOINT_BYTES;
 use ottla_log::{Load, Loading};
-use ottla_machine::{
-    Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, Level, Name, Switch, Time,
-};
+use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Emit, Fault, Kind, Level, Name, Time};
 use ottla_metadata::config::StaticConfig;
 use ottla_protocol::Uuid;
 
@@ -268,7 +266,6 @@ pub(crate) struct LogDirs {
     has_store: bool,
     /// Directories are removed only between startup and shutdown.
     removes: bool,
-    pub switch: Switch,
 }
 
 impl Deref for LogDirs {
@@ -295,7 +292,6 @@ impl LogDirs {
         fx: &mut ShardEffects,
     ) {
         (self.was_unclean, self.has_missing) = (!start.clean, !start.has_all_dirs);
-        self.switch = fx.switch();
         self.has_store = statics.is("remote.log.storage.system.enable");
         for (at, ((dir, id), name)) in start.dirs.iter().zip(&start.dir_names).enumerate() {
             self.dirs.push(LogDir::new(*dir, *id, Arc::clone(name)));

@@ -136,6 +136,8 @@ pub(crate) struct Partition {
     /// The handles for its files, which its log takes when it opens.
     pub names: Names,
     pub metadata: Arc<Metadata>,
+    /// The leader epoch in which the partition was created.
+    first_epoch: LeaderEpoch,
     pub settings: Arc<TopicSettings>,
     pub appends: AppendQueue,
     /// Transactions that are about to start here.
@@ -234,6 +236,7 @@ impl Partition {
         node: NodeId,
         (dir, dir_name, names): (usize, Name, Names),
         metadata: Arc<Metadata>,
+        first_epoch: LeaderEpoch,
         settings: Arc<TopicSettings>,
     ) -> Partition {
         Partition {
@@ -245,6 +248,7 @@ impl Partition {
             stage: PartitionStage::AwaitingName,
             names,
             metadata,
+            first_epoch,
             settings,
             appends: AppendQueue::default(),
             verifications: Verifications::default(),
@@ -367,7 +371,7 @@ impl Partition {
         let epoch = self.metadata.leader_epoch;
         let may_continue = |log: &Log| match tiering.source {
             Some(_) => log.assigned() == log.start_offset(),
-            None => log.assigned() == Offset(0) && LeaderEpoch(0) < epoch,
+            None => log.assigned() == Offset(0) && !self.is_in_first_epoch(),
         };
         let candidate = self.replica().filter(|it| it.leader().is_none());
         self.current_in != epoch && candidate.is_some_and(|it| may_continue(it.log()))
@@ -376,8 +380,7 @@ impl Partition {
     /// Whether the replica reads the manifest before it leads, because the object store may have
     /// records that it lacks. After a restart, its files may come from a backup.
     pub fn awaits_manifest(&self) -> bool {
-        let is_restarted =
-            self.current_in == LeaderEpoch::NONE && LeaderEpoch(0) < self.metadata.leader_epoch;
+        let is_restarted = self.current_in == LeaderEpoch::NONE && !self.is_in_first_epoch();
         let is_candidate = self.replica().is_some_and(|it| it.leader().is_none());
         let may_be_stale = is_restarted || self.is_elected_uncleanly();
         self.awaits_restore() || self.settings.log.tiered && is_candidate && may_be_stale

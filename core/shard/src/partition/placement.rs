@@ -1,6 +1,6 @@
 //! Compares a replica's location with the log directory that the metadata assigns to it (KIP-858).
 
-use ottla_machine::{LeaderEpoch, NodeId, age};
+use ottla_machine::NodeId;
 use ottla_metadata::Partition as Metadata;
 use ottla_protocol::Uuid;
 
@@ -32,7 +32,7 @@ impl Partition {
     pub fn is_elsewhere(&self, dirs: &LogDirs) -> bool {
         match self.placed_dir() {
             Some(id) => dirs.index_of_id(id).is_none(),
-            None => !self.is_new(dirs) && dirs.has_failed(),
+            None => !self.is_new() && dirs.has_failed(),
         }
     }
 
@@ -40,7 +40,7 @@ impl Partition {
     /// not rule that out, because the metadata records a move only afterwards.
     pub fn may_be_on_failed_dir(&self, dirs: &LogDirs) -> bool {
         // A restart ends a leader's first epoch, but only moves a follower to the ELR.
-        let may_have_records = !self.is_new(dirs) || self.metadata.elr.contains(&self.node);
+        let may_have_records = !self.is_new() || self.metadata.elr.contains(&self.node);
         may_have_records && !self.has_opened && dirs.has_failed()
     }
 
@@ -54,13 +54,10 @@ impl Partition {
     }
 
     /// Whether the replica was just created, with its partition or by a reassignment.
-    fn is_new(&self, dirs: &LogDirs) -> bool {
+    fn is_new(&self) -> bool {
         let is_adding = self.metadata.adding.contains(&self.node);
         let may_lead = self.is_in_isr_or_elr() || self.is_last_known_leader();
-        let epoch = self.metadata.leader_epoch;
-        let is_first = epoch == LeaderEpoch(0);
-        age!(dirs.switch => let is_first = is_first || epoch == LeaderEpoch::AGED);
-        is_first || is_adding && !may_lead
+        self.is_in_first_epoch() || is_adding && !may_lead
     }
 
     /// Whether the partition has no leader, and this replica was its last one.
@@ -120,7 +117,7 @@ impl Partition {
         let is_needed = dirs.are_registered || dirs.len() > 1 || self.was_moved(dirs);
         // The controller moves leadership only if it knows that the replica is on the failed disk.
         let had_log = self.replica().is_some() || self.before_reopening.is_some();
-        let belongs_here = had_log || self.placed_dir().is_none() && self.is_new(dirs);
+        let belongs_here = had_log || self.placed_dir().is_none() && self.is_new();
         let has_failed = dirs[self.dir].offline && belongs_here && !self.leaving;
         ((self.is_open() || has_failed) && assigned != actual && is_needed).then_some(actual)
     }

@@ -73,9 +73,14 @@ impl Partition {
         let log = self.replica().map(Replica::log);
         match metadata.leader == self.node {
             _ if log.is_some_and(|it| it.unconfirmed_end().is_some()) => false,
-            true => metadata.leader_epoch == LeaderEpoch(0) || !self.is_replicated(),
+            true => self.is_in_first_epoch() || !self.is_replicated(),
             false => metadata.has_leader() && metadata.isr.contains(&self.node),
         }
+    }
+
+    /// Whether the partition has had no election since its creation.
+    pub fn is_in_first_epoch(&self) -> bool {
+        self.metadata.leader_epoch == self.first_epoch
     }
 
     /// `min.insync.replicas`, capped at the replication factor.

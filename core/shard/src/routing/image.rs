@@ -186,6 +186,17 @@ impl Shard {
             );
             return fx.note(Level::Error, text);
         };
+        let image = self.metadata.image_or_empty();
+        if let Some(other) = self
+            .opener
+            .resolve_spelling(&name, &image, &self.partitions)
+        {
+            let text = format!(
+                "{name} is not served: the file system ignores case, and {other} has that \
+                 directory. Delete one of the two topics, or move it to another broker"
+            );
+            fx.note(Level::Error, text);
+        }
         let (node, dirs) = (self.metadata.node(), &self.dirs);
         let assigned = assigned_dir(metadata, node).and_then(|id| dirs.index_of_id(id));
         self.opener
@@ -207,6 +218,7 @@ impl Shard {
             node,
             place,
             metadata.clone(),
+            image.first_epoch_of(id.topic_id, id.index),
             settings,
         );
         let slot = self.partitions.insert(partition);

@@ -698,3 +698,37 @@ fn later_process_deletes_a_replica_under_another_name() {
     };
     assert_ne!(deleted_name(1_000), deleted_name(2_000));
 }
+
+fn ignoring_case() -> Setting {
+    Setting {
+        ignores_case: true,
+        ..Setting::default()
+    }
+}
+
+#[test]
+fn topic_in_another_case_waits_until_the_directory_is_free() {
+    let mut world = World::new(ignoring_case());
+    world.cluster.topic("orders", 2, 1);
+    let mut world = world.up();
+    world.produce(2, 0, -1, "first");
+    // After a restart, the shard meets the lower id first.
+    world.cluster.topic("Orders", 1, 1);
+    world.follow();
+    for _ in 0..2 {
+        let ticket = world.produce(1, 0, -1, "second");
+        world.run();
+        assert!(!matches!(world.produce_result(ticket), Some(Ok(_))));
+        assert!(!world.disk.names("").contains(&"Orders-0".to_owned()));
+        let is_reported = |(_, text): &(_, String)| text.starts_with("Orders-0 is not served");
+        assert!(world.notes.iter().any(is_reported), "{:?}", world.notes);
+        assert_eq!(world.all(2, 0), [(0, "first".to_owned())]);
+        let (media, cluster) = world.killed();
+        world = World::over(media, cluster, ignoring_case()).up();
+    }
+    world.cluster.remove(2);
+    world.follow();
+    world.produce(1, 0, -1, "third");
+    world.run();
+    assert_eq!(world.all(1, 0), [(0, "third".to_owned())]);
+}

@@ -39,6 +39,8 @@ pub struct Setting {
     pub second: bool,
     /// Whether every configured log directory was present at startup.
     pub has_all_dirs: bool,
+    /// Whether the shard is told that the disk ignores case.
+    pub ignores_case: bool,
 }
 
 /// The handle and path of the second log directory.
@@ -55,6 +57,7 @@ impl Default for Setting {
             broker: BTreeMap::new(),
             second: false,
             has_all_dirs: true,
+            ignores_case: false,
         }
     }
 }
@@ -196,6 +199,7 @@ impl World {
             cleaner_bytes: 1 << 20,
             dir_names,
             has_all_dirs: world.setting.has_all_dirs,
+            ignores_case: world.setting.ignores_case,
             static_config: Arc::new(world.setting.broker.clone()),
             rng: ottla_machine::Rng::new([7; 32]),
         };

@@ -6,7 +6,8 @@
 //! - Only members of the ISR join the ELR.
 //! - Unless the topic allows unclean elections, a reassignment keeps a member of the ISR, or else of
 //!   the ELR, or else the last known leader.
-//! - A new partition spans as many racks as it can.
+//! - A new partition spans as many racks as it can, and starts above every leader epoch of an
+//!   earlier topic with its name.
 //! - A running broker is not fenced or replaced before its session expires, unless its ports were
 //!   refused or it [fell silent](crate::oracle::replication::failover).
 //! - A feature changes only to a level that every registered voter supports.
@@ -16,10 +17,11 @@
 //!   its metadata and at every sweep.
 //! - When the cluster is idle, the internal topics have all the replicas that they should.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use ottla_machine::NodeId;
-use ottla_metadata::{Delta, Image};
+use ottla_machine::{LeaderEpoch, NodeId};
+use ottla_metadata::{Delta, Image, TopicChange};
 use ottla_protocol::Uuid;
 
 use crate::environment::net::RpcEvent;
@@ -56,6 +58,8 @@ pub struct Controller {
     is_loading: [bool; MAX_NODES],
     /// The image after the batch that is being checked.
     image: Image,
+    /// The highest leader epoch that a deleted topic has had, by name.
+    retired: BTreeMap<Arc<str>, LeaderEpoch>,
     false_alarms: FalseAlarms,
 }
 
@@ -183,6 +187,7 @@ impl Controller {
         )?;
         check_features(scene, before, after)?;
         let delta = Delta::between(before, after);
+        self.check_first_epochs(&delta)?;
         let changed = delta.configs.iter().filter_map(|it| after.config(it));
         let mut configs = changed.flatten();
         if let Some((name, value)) = configs.find(|(_, value)| value.trim() != *value) {
@@ -197,6 +202,32 @@ impl Controller {
             } else if old.fenced && !new.fenced {
                 self.false_alarms.on_unfenced(scene.at, id);
             }
+        }
+        Ok(())
+    }
+
+    fn check_first_epochs(&mut self, delta: &Delta) -> Verdict {
+        for change in &delta.topics {
+            let topic = match change {
+                TopicChange::Created(topic) | TopicChange::Changed { to: topic, .. } => topic,
+                TopicChange::Deleted(topic) => {
+                    let highest = topic.partitions.iter().map(|it| it.leader_epoch).max();
+                    // All topics of an aged run start at the same epoch.
+                    if let Some(highest) = highest.filter(|it| *it < LeaderEpoch::AGED) {
+                        self.retired.insert(Arc::clone(&topic.name), highest);
+                    }
+                    continue;
+                }
+            };
+            let Some(retired) = self.retired.get(&topic.name) else {
+                continue;
+            };
+            let lowest = topic.partitions.iter().map(|it| it.leader_epoch).min();
+            require!(
+                lowest.is_none_or(|it| *retired < it),
+                "{} has leader epoch {lowest:?}, although its predecessor has reached {retired}",
+                topic.name
+            )?;
         }
         Ok(())
     }

@@ -73,6 +73,7 @@ fn starting(settings: &[(&str, &str)], seed: u64) -> StartBroker {
         security: Arc::default(),
         dirs: vec![ROOT],
         dir_names: vec!["data".to_owned()],
+        ignores_case: false,
         quorum: QuorumSettings::default(),
         seed: [seed as u8 + 1; 32],
     }

@@ -13,6 +13,7 @@
 mod lost;
 mod names;
 mod open;
+mod spellings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,6 +25,7 @@ use crate::partition::sync::Unflushed;
 use crate::partition::{CommitState, Partition, PartitionStage, Partitions};
 use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{LOGS, ShardEffects, Start, limits};
+use spellings::Spellings;
 
 /// The partition directories and their owners, and the replicas that wait to be opened.
 #[derive(Clone, Debug)]
@@ -36,7 +38,8 @@ pub(crate) struct Opener {
     /// The other log directories that contain the same name, after a crash during a move or after
     /// an operator's copy.
     duplicates: BTreeMap<Name, Vec<usize>>,
-    /// The slot that owns each directory name.
+    spellings: Spellings,
+    /// The slot that owns each directory name, by [`Spellings::key`], as are the successors.
     owners: BTreeMap<Name, u32>,
     /// The slots that wait for the owner of each name. Some may have been freed since.
     successors: BTreeMap<Name, Vec<u32>>,
@@ -97,6 +100,7 @@ impl Default for Opener {
             file_names: Names::new(LOGS),
             found: BTreeMap::new(),
             duplicates: BTreeMap::new(),
+            spellings: Spellings::default(),
             owners: BTreeMap::new(),
             successors: BTreeMap::new(),
             unsaved: BTreeSet::new(),
@@ -116,6 +120,9 @@ impl Opener {
     pub fn start(&mut self, now: Now, start: &Start, timers: &mut ShardTimers, switch: Switch) {
         self.switch = switch;
         self.by_dir = vec![DirOpenings::default(); start.dirs.len()];
+        if start.ignores_case {
+            self.spellings = Spellings::Equal(BTreeMap::new());
+        }
         if start.clean {
             self.deferred_until = Some(now.mono.after_ms(limits::BACKGROUND_OPEN_DELAY_MS));
             self.schedule(timers);

@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use ottla_log::files::aside_name;
 use ottla_machine::{DiskOp, Emit, Fault, Level, Name, Now};
+use ottla_metadata::Image;
 
 use super::Opener;
 use crate::ShardEffects;
@@ -16,6 +17,7 @@ use crate::state::settings::has_coordinator;
 impl Opener {
     /// Registers a partition directory that startup found in log directory `dir`.
     pub fn on_found(&mut self, name: Name, dir: usize) {
+        self.spellings.on_found(&name);
         if let Some(other) = self.found.insert(name.clone(), dir) {
             self.duplicates.entry(name).or_default().push(other);
         }
@@ -30,11 +32,40 @@ impl Opener {
     pub fn unopened(&self, from: Bound<Name>) -> impl Iterator<Item = (&Name, bool)> {
         self.found
             .range((from, Bound::Unbounded))
-            .map(|(name, _)| (name, self.owners.contains_key(name)))
+            .map(|(name, _)| (name, self.owner_of(name).is_some()))
     }
 
     pub fn owner_of(&self, name: &Name) -> Option<u32> {
-        self.owners.get(name).copied()
+        self.owners.get(&self.spellings.key(name)).copied()
+    }
+
+    /// The unopened directory that has this name in another spelling.
+    fn found_spelling(&self, name: &Name) -> Option<&Name> {
+        let other = self.spellings.other(name);
+        other.filter(|it| self.found.contains_key(*it) && !self.found.contains_key(name))
+    }
+
+    /// Prepares the name of a new replica whose directory may exist in another spelling. Returns
+    /// that spelling if it belongs to an existing topic, for which the replica has to wait.
+    pub fn resolve_spelling(
+        &mut self,
+        name: &Name,
+        image: &Image,
+        partitions: &Partitions,
+    ) -> Option<Name> {
+        if let Some(owner) = self.owner_of(name).map(|slot| &partitions[slot]) {
+            let is_other = owner.dir_name != *name && image.topic(owner.id.topic_id).is_some();
+            return is_other.then(|| owner.dir_name.clone());
+        }
+        let other = self.found_spelling(name)?.clone();
+        let (topic, _) = other.as_str().rsplit_once('-')?;
+        if image.topic_named(topic).is_some() {
+            return Some(other);
+        }
+        // The directory check will find another topic's id, and set the directory aside.
+        let dir = self.found.remove(&other).expect("the directory was found");
+        self.found.insert(name.clone(), dir);
+        None
     }
 
     /// For a partition found in multiple log directories, keeps the `assigned` one or else the
@@ -84,8 +115,10 @@ impl Opener {
             return; // it has its name, or its topic was deleted
         };
         let (name, key) = (partition.dir_name.clone(), partition.key());
-        if self.owner_of(&name).is_some_and(|owner| owner != slot) {
-            self.successors.entry(name).or_default().push(slot);
+        let is_taken = self.owner_of(&name).is_some_and(|owner| owner != slot);
+        if is_taken || self.found_spelling(&name).is_some() {
+            let successors = self.successors.entry(self.spellings.key(&name));
+            successors.or_default().push(slot);
             return;
         }
         let exists = self.found.contains_key(&name);
@@ -96,7 +129,7 @@ impl Opener {
             self.unsaved.insert(slot);
             return dirs.request_checkpoint();
         }
-        self.owners.insert(name, slot);
+        self.owners.insert(self.spellings.key(&name), slot);
         // A moved replica has no leader until its directory is reported, a replicated one may have
         // to catch up, and a coordinator may have to complete open transactions.
         let is_needed = partition.was_moved(dirs)
@@ -142,7 +175,7 @@ impl Opener {
     ) {
         if let Some(partition) = partitions.get_mut(slot) {
             let name = std::mem::replace(&mut partition.dir_name, to.clone());
-            self.owners.insert(to, slot);
+            self.owners.insert(self.spellings.key(&to), slot);
             self.release_name(slot, &name, partitions, dirs);
         }
     }
@@ -168,8 +201,9 @@ impl Opener {
         dirs: &mut LogDirs,
     ) {
         if self.owner_of(name) == Some(slot) {
-            self.owners.remove(name);
-            for successor in self.successors.remove(name).unwrap_or_default() {
+            let key = self.spellings.key(name);
+            self.owners.remove(&key);
+            for successor in self.successors.remove(&key).unwrap_or_default() {
                 self.claim_name(successor, partitions, dirs);
             }
         }
