@@ -1,8 +1,8 @@
 //! `ottla topic restore`: recreates topics from the manifests in an object store.
 //!
 //! It only reads the store. It creates each topic with `remote.log.restore.source`, and the
-//! leaders then continue from the source's manifests. A topic is restored completely, or is
-//! rejected with the reason.
+//! leaders then continue from the source's manifests and copy its objects. A topic is restored
+//! completely, or is rejected with the reason.
 //!
 //! | file | job |
 //! |---|---|
@@ -36,9 +36,10 @@ use stored::{Reader, Stored};
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   ottla topic restore --from s3://bucket/prefix --dry-run
-  ottla topic restore --from s3://bucket/prefix orders -r 3 --copy
+  ottla topic restore --from s3://bucket/prefix orders -r 3
 
-The brokers' remote.log.storage.url must name the same store. The command can be repeated.")]
+The brokers' remote.log.storage.url must name the same store. They copy the objects, and the \
+command waits for that. It can be repeated.")]
 pub(crate) struct Restore {
     /// The topics [default: all in the store]
     #[arg(value_name = "TOPIC")]
@@ -58,8 +59,11 @@ pub(crate) struct Restore {
     /// Override a config; repeatable
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     config: Vec<(String, String)>,
-    /// Make the brokers copy the objects, so that the topics do not depend on their source
+    /// For a drill: read the source's objects, and lose the records when the source deletes them
     #[arg(long)]
+    no_copy: bool,
+    /// Copy the objects, which is the default
+    #[arg(long, hide = true, conflicts_with = "no_copy")]
     copy: bool,
     /// Restore a topic even if objects are missing, or its retention deletes records at once
     #[arg(long)]
@@ -182,7 +186,7 @@ impl Run<'_> {
 
     fn new_plan<'s>(&self, topic: &'s Stored) -> Plan<'s> {
         let mut overrides = self.arguments.config.clone();
-        if self.arguments.copy {
+        if !self.arguments.no_copy {
             overrides.push((RESTORE_COPY.to_owned(), "true".to_owned()));
         }
         Plan::new(topic, &overrides)
@@ -283,7 +287,7 @@ impl Run<'_> {
             let result = errors.remove(it.name).map_or(Ok(()), Err);
             self.failures.check(result).is_some()
         });
-        if self.arguments.copy {
+        if !self.arguments.no_copy {
             for plan in plans.iter().filter(|it| !it.is_new) {
                 cx.run(AlterConfigs {
                     resource: Resource::Topic(plan.name.to_owned()),

@@ -37,6 +37,8 @@ pub(super) struct Row<'a> {
     pub end_offset: i64,
     pub bytes: u64,
     pub last_timestamp: Option<i64>,
+    /// The directories of the segments that have left the log, and are not restored.
+    pub detached: Vec<String>,
 }
 
 impl<'a> Plan<'a> {
@@ -110,6 +112,11 @@ impl<'a> Plan<'a> {
             let start = manifest.map_or(Offset(0), |it| Plan::start_of(it, limits));
             let segments = manifest.map_or(&[][..], |it| it.segments_from(start));
             let newest = segments.iter().map(|it| it.max_timestamp).max();
+            let dir = format!("{}/{partition}", self.topic.dir);
+            let detached = manifest.into_iter().flat_map(|manifest| {
+                let segments = manifest.detached.iter();
+                segments.map(|it| manifest.dir_of(&dir, it))
+            });
             Row {
                 topic: self.name,
                 partition,
@@ -118,6 +125,7 @@ impl<'a> Plan<'a> {
                 end_offset: manifest.map_or(0, |it| it.end().0),
                 bytes: segments.iter().map(|it| it.size).sum(),
                 last_timestamp: newest.filter(|it| 0 <= *it),
+                detached: detached.collect(),
             }
         })
     }
@@ -154,8 +162,9 @@ impl<'a> Plan<'a> {
         let detached = self.topic.manifests.values().map(|it| it.detached.len());
         if let segments @ 1.. = detached.sum::<usize>() {
             warnings.push(format!(
-                "topic {name} has {} with records that an unclean election has replaced, which \
-                 are not restored",
+                "topic {name} has {} with records that have left its log after an unclean election \
+                 or the restore of a backup. They are not restored; --json lists them as \
+                 `detached`",
                 count(segments, "segment")
             ));
         }
