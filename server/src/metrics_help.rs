@@ -159,6 +159,8 @@ pub const HELP: &[(&str, &str)] = &[
         "Size of the records in the object store"),
     ("ottla_tiered_pending_bytes",
         "Size of the records that are not uploaded yet"),
+    ("ottla_tiered_detached_bytes",
+        "Size of the remote segments with records that the log no longer serves"),
     ("ottla_tiered_upload_lag_seconds",
         "Longest time for which a partition has had an upload due without completing one"),
     ("ottla_tiered_uploaded_bytes_total",

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 use ottla_machine::NodeId;
 use ottla_metadata::config::{
-    BadConfig, ConfigType, Layers, Scope, TieringConfig, check_address_limits, check_broker,
-    check_client_metrics, check_compaction_lag, check_group, check_topic, entries, lookup,
-    normalize,
+    BadConfig, ConfigType, Layers, STORE_ID, Scope, TieringConfig, check_address_limits,
+    check_broker, check_client_metrics, check_compaction_lag, check_group, check_topic, entries,
+    lookup, normalize,
 };
 use ottla_metadata::{Image, Resource, resource_type};
 use ottla_protocol::ErrorCode;
@@ -106,6 +106,9 @@ fn alter(
         standby::check_replacement(draft.image(), requested)?;
         state_topics::check_change(&proposal, ctx)?;
         durability::record_switch(draft, &resource.name, &values);
+        if new.is_enabled || !old.may_have_objects() {
+            tiering::record_first_use(draft, &new);
+        }
         tiering::record_disabling(draft, &resource.name, &old, &new);
         tiering::raise_leader_epochs(draft, &resource.name, &new);
     }
@@ -278,6 +281,9 @@ fn validate_broker(
         if let Some(value) = value {
             let result = check_broker(name, value, for_all);
             result.map_err(|bad| config_error(Scope::Broker, &bad))?;
+            if *name == STORE_ID {
+                tiering::check_store_id(image, resource, value)?;
+            }
         }
     }
     Ok(())

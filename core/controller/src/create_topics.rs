@@ -77,9 +77,10 @@ fn create(
     durability::check(draft.image(), &topic.name, &configs)?;
     standby::check(draft.image(), &topic.name, &configs)?;
     state_topics::check_new(draft.image(), ctx, &topic.name, &layers)?;
-    let source = TieringConfig::resolve(&layers).source;
+    let tiering = TieringConfig::resolve(&layers);
     let placed = place(draft.image(), rng, ctx, topic, *remaining)?;
     *remaining -= placed.len();
+    tiering::record_first_use(draft, &tiering);
     let created = CreatedTopic {
         id: unused_id(draft.image(), rng),
         partitions: placed.len() as i32,
@@ -110,7 +111,7 @@ fn create(
     first_epochs::record_creation(draft, created.id, epoch, created.partitions);
     for (index, replicas) in placed.iter().enumerate() {
         let mut record = new_partition(draft.image(), view, created.id, index as i32, replicas);
-        if let Some(source) = &source {
+        if let Some(source) = &tiering.source {
             // Clients ignore metadata with an older epoch than that of a record they have read.
             record.leader_epoch = record.leader_epoch.max(source.epoch.0);
         }

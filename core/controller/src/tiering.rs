@@ -2,10 +2,13 @@
 //!
 //! While any topic is tiered, every registered broker can tier. A broker that cannot would treat
 //! its local start as the log start, and hide the remote records once it became the leader.
+//!
+//! Brokers create a store only while `remote.log.storage.id` is `new`. The first tiered topic sets
+//! that, and the first broker to reach the store replaces it with the store's id.
 
-use ottla_metadata::config::{Layers, RESTORE_SOURCE, TieringConfig};
-use ottla_metadata::{FeatureRange, Image, RemoteDeletion, Untiered, resource_type};
-use ottla_protocol::messages::MetadataRecord;
+use ottla_metadata::config::{Layers, RESTORE_SOURCE, STORE_ID, StoreId, TieringConfig};
+use ottla_metadata::{FeatureRange, Image, RemoteDeletion, Resource, Untiered, resource_type};
+use ottla_protocol::messages::{ConfigRecord, MetadataRecord};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
@@ -59,6 +62,63 @@ pub(crate) fn check_change(
             "Turning remote.storage.enable off deletes the remote records of topic {topic}. To \
              confirm that, also set remote.log.delete.on.disable=true. To keep them readable and \
              only stop the uploads, set remote.log.copy.disable=true instead."
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn store_id(image: &Image) -> Option<StoreId> {
+    let value = image.config(&Resource::cluster());
+    StoreId::parse(value.and_then(|it| it.get(STORE_ID)).map(String::as_str))
+}
+
+/// The name of a tiered topic, if there is one.
+fn tiered_topic(image: &Image) -> Option<&str> {
+    let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
+    let tiered = image.configs().find(|(resource, values)| {
+        resource.kind == resource_type::TOPIC
+            && values.get("remote.storage.enable").is_some_and(is_true)
+    });
+    tiered.map(|(resource, _)| resource.name.as_str())
+}
+
+/// Lets the brokers create the store, if a topic with these new configs is the first to need it.
+pub(crate) fn record_first_use(draft: &mut Draft, config: &TieringConfig) {
+    let image = draft.image();
+    if !config.may_have_objects() || !has_store(image) {
+        return;
+    }
+    if store_id(image) != Some(StoreId::Unrecorded) {
+        return;
+    }
+    if config.source.is_some() || tiered_topic(image).is_some() {
+        // The store exists. The brokers recognize it by its objects.
+        return;
+    }
+    draft.push(MetadataRecord::Config(ConfigRecord {
+        resource_type: resource_type::BROKER,
+        resource_name: "".into(),
+        name: STORE_ID.into(),
+        value: Some("new".into()),
+    }));
+}
+
+/// Checks a new value of [`STORE_ID`].
+pub(crate) fn check_store_id(
+    image: &Image,
+    resource: &Resource,
+    value: &str,
+) -> Result<(), ApiError> {
+    if *resource != Resource::cluster() {
+        return invalid(format!(
+            "All brokers share one object store, so set {STORE_ID} for the whole cluster."
+        ));
+    }
+    match (store_id(image), StoreId::parse(Some(value))) {
+        (_, None) => invalid(format!("{STORE_ID} must be `new`, or the id of a store.")),
+        // Brokers that do not share a directory each propose their own.
+        (Some(StoreId::Known(old)), Some(StoreId::Known(new))) if old != new => invalid(format!(
+            "The cluster's object store has the id {old}. To replace it, set {STORE_ID}=new."
         )),
         _ => Ok(()),
     }
@@ -156,17 +216,13 @@ pub(crate) fn check_broker(image: &Image, broker: &Registration) -> Result<(), A
     if can_tier(&broker.features) || !has_store(image) {
         return Ok(());
     }
-    let mut topics = image
-        .configs()
-        .filter(|it| it.0.kind == resource_type::TOPIC);
-    let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
-    match topics.find(|it| it.1.get("remote.storage.enable").is_some_and(is_true)) {
+    match tiered_topic(image) {
         None => Ok(()),
-        Some((topic, _)) => Err((
+        Some(topic) => Err((
             ErrorCode::InvalidRegistration,
             format!(
-                "Topic {} uses tiered storage, so broker {} must run Ottla with {REMEDY}.",
-                topic.name, broker.id
+                "Topic {topic} uses tiered storage, so broker {} must run Ottla with {REMEDY}.",
+                broker.id
             ),
         )),
     }

@@ -149,8 +149,8 @@ pub struct Manifest {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The segments, in offset order.
     pub segments: Vec<RemoteSegment>,
-    /// Segments that an unclean election has removed from the log, completely or in part. Their
-    /// objects are retained.
+    /// Segments that an unclean election or a restored backup has removed from the log, completely
+    /// or in part. Their objects are retained.
     pub detached: Vec<RemoteSegment>,
 }
 

@@ -485,7 +485,7 @@ impl Machine for Shard {
                 .chain(
                     self.tiering
                         .as_ref()
-                        .filter(|_| self.is_running())
+                        .filter(|_| self.may_tier())
                         .and_then(|it| it.deadline()),
                 )
                 .min(),

@@ -245,6 +245,13 @@ pub const INDEX_ATTEMPTS: u8 = 5;
 /// How long a new leader whose log may be stale waits for the manifest before it leads without it.
 pub const MANIFEST_WAIT_MS: i64 = 5000;
 
+/// How long reads wait for the controller to record the id of a new store. They occupy
+/// [`CONTROL_REQUESTS`], and their failure tells the operator the reason.
+pub const STORE_ID_WAIT_MS: i64 = 5000;
+
+/// The interval at which that id is sent to the controller, which may be changing.
+pub const STORE_ID_RESEND_MS: i64 = 500;
+
 /// The longest interval between two listings of a partition's remote segments: one day.
 pub const MAX_SWEEP_INTERVAL_MS: i64 = 86_400_000;
 

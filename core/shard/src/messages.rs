@@ -527,6 +527,8 @@ pub enum ShardReply {
     /// Replicas whose log directory differs from the metadata, each with its directory id or
     /// [`LOST`](ottla_metadata::Partition::LOST). Repeated until the metadata matches.
     Placed(Vec<(PartitionId, Uuid)>),
+    /// The id of the object store, for the controller to record. Repeated until it has one.
+    StoreFound(Uuid),
     /// A log directory is offline, with the reason for the operator.
     Offline(Dir, String),
     /// Everything is flushed, closed and checkpointed; `clean` allows the marker.

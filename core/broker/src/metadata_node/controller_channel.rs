@@ -1,7 +1,10 @@
 //! This node's own requests to the local or remote controller, and the routing of their responses.
 
-use ottla_controller::{Request, Response, refusal};
+use ottla_controller::{ConfigAlteration, ConfigChange, Request, Response, refusal};
 use ottla_machine::{Cause, Emit, Endpoint, Now, Ticket, Time};
+use ottla_metadata::Resource;
+use ottla_metadata::config::STORE_ID;
+use ottla_protocol::Uuid;
 use ottla_replicated::AppendRejection;
 
 use super::{MetadataNode, MetadataNodeEvent};
@@ -54,6 +57,22 @@ impl MetadataNode {
         kinds.find(|kind| ticket == self.own(kind.slot()))
     }
 
+    /// Requests that the metadata record the id of the object store. The shard sees the result
+    /// there, and repeats the request.
+    pub(crate) fn record_store(&mut self, now: Now, id: Uuid, fx: &mut impl Emit) {
+        self.due = Some(Time::ZERO);
+        let alteration = ConfigAlteration {
+            resource: Resource::cluster(),
+            replaces: false,
+            changes: vec![(STORE_ID.to_owned(), ConfigChange::Set(id.to_string()))],
+        };
+        let request = Request::AlterConfigs {
+            resources: vec![alteration],
+            validate_only: false,
+        };
+        self.call_controller_for(now, IGNORED, request, fx);
+    }
+
     pub(super) fn call_controller(&mut self, now: Now, request: Request, fx: &mut impl Emit) {
         self.call_controller_for(now, MEMBERSHIP, request, fx);
     }
@@ -76,6 +95,7 @@ impl MetadataNode {
                 self.decide(now, Cause::Request(own, request), fx);
             }
             // There is no active controller.
+            None if matches!(request, Request::AlterConfigs { .. }) => {}
             None if about == ALTER_PARTITION => self.on_altered(now, None, fx),
             None => match self.handover_of(own) {
                 Some(kind) => self.on_handed_over(kind, None),

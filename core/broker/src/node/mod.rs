@@ -275,6 +275,7 @@ impl Broker {
                 let placed: Vec<(Uuid, i32, Uuid)> = placed.collect();
                 self.metadata_node_mut().place(now, &placed, fx);
             }
+            Some(ShardReply::StoreFound(id)) => self.metadata_node_mut().record_store(now, id, fx),
             Some(ShardReply::Fetch(round)) => self.replicate(now, round),
             Some(ShardReply::RepairFetch(fetch)) => self.fetch_for_repair(now, fetch),
             Some(ShardReply::Corruption(report)) => self.front_mut().context.corruption = report,

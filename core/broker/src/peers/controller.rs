@@ -1,13 +1,13 @@
 //! Converts a node's own requests for a remote controller to and from Kafka's messages:
-//! registrations, heartbeats, producer id blocks and directory assignments. Client requests are
-//! forwarded unchanged.
+//! registrations, heartbeats, producer id blocks, directory assignments and the id of the object
+//! store. Client requests are forwarded unchanged.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use ottla_controller::{
-    ApiError, CreatedTopic, Heartbeat, HeartbeatReply, IsrChange, IsrState, NewTopic, Registration,
-    Request, Response,
+    ApiError, ConfigAlteration, ConfigChange, CreatedTopic, Heartbeat, HeartbeatReply, IsrChange,
+    IsrState, NewTopic, Registration, Request, Response,
 };
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_metadata::{ControllerNode, Endpoint, FeatureRange};
@@ -16,9 +16,10 @@ use ottla_protocol::messages::{
     AlterPartitionResponse, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse, ControllerRegistrationRequest, ControllerRegistrationResponse,
-    CreateTopicsRequest, CreateTopicsResponse, alter_partition_request as alter,
-    assign_replicas_to_dirs_request as assign, broker_registration_request as broker,
-    controller_registration_request as controller, create_topics_request as create,
+    CreateTopicsRequest, CreateTopicsResponse, IncrementalAlterConfigsRequest,
+    alter_partition_request as alter, assign_replicas_to_dirs_request as assign,
+    broker_registration_request as broker, controller_registration_request as controller,
+    create_topics_request as create, incremental_alter_configs_request as configs,
 };
 use ottla_protocol::{ApiKey, DecodeError, EncodeError, ErrorCode, Reader, Uuid, Writer};
 
@@ -32,6 +33,7 @@ pub(super) fn key(request: &Request) -> ApiKey {
         Request::AlterPartition { .. } => ApiKey::AlterPartition,
         Request::CreateTopics { .. } => ApiKey::CreateTopics,
         Request::AllocateProducerIds { .. } => ApiKey::AllocateProducerIds,
+        Request::AlterConfigs { .. } => ApiKey::IncrementalAlterConfigs,
         other => unreachable!("{other:?} is not a request between nodes"),
     }
 }
@@ -43,6 +45,7 @@ pub(super) fn versions(request: &Request) -> RangeInclusive<i16> {
         Request::BrokerHeartbeat(_) | Request::FailDirectories { .. } => 1..=2,
         Request::AlterPartition { .. } => 3..=3,
         Request::CreateTopics { .. } => 7..=7,
+        Request::AlterConfigs { .. } => 1..=1,
         _ => 0..=0,
     }
 }
@@ -100,6 +103,7 @@ pub(super) fn write_request(
             partitions,
         } => alter_partition((*broker, *epoch), partitions, w, version),
         Request::CreateTopics { topics, .. } => create_topics(topics, w, version),
+        Request::AlterConfigs { resources, .. } => set_configs(resources, w, version),
         Request::AllocateProducerIds { broker, epoch } => {
             let request = AllocateProducerIdsRequest {
                 broker_id: broker.0,
@@ -190,6 +194,35 @@ fn create_topics(topics: &[NewTopic], w: &mut Writer, version: i16) -> Result<()
     let request = CreateTopicsRequest {
         topics: topics.collect(),
         ..CreateTopicsRequest::default()
+    };
+    request.encode(w, version)
+}
+
+fn set_configs(
+    alterations: &[ConfigAlteration],
+    w: &mut Writer,
+    version: i16,
+) -> Result<(), EncodeError> {
+    let resources = alterations.iter().map(|alteration| {
+        let changes = alteration.changes.iter().map(|(name, change)| {
+            let ConfigChange::Set(value) = change else {
+                unreachable!("a node only sets configs");
+            };
+            configs::AlterableConfig {
+                name: name.as_str().into(),
+                config_operation: 0,
+                value: Some(value.as_str().into()),
+            }
+        });
+        configs::AlterConfigsResource {
+            resource_type: alteration.resource.kind,
+            resource_name: alteration.resource.name.as_str().into(),
+            configs: changes.collect(),
+        }
+    });
+    let request = IncrementalAlterConfigsRequest {
+        resources: resources.collect(),
+        validate_only: false,
     };
     request.encode(w, version)
 }

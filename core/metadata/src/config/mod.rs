@@ -43,7 +43,7 @@ pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};
 pub use statics::{BadSetting, INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig};
 pub use synonyms::{Unit, broker_names, topic_synonyms};
-pub use tiering::{RestoreSource, TieringConfig};
+pub use tiering::{RestoreSource, STORE_ID, StoreId, TieringConfig};
 pub use topic::{TopicConfig, flush_on_ack, standby_source};
 pub use validate::{
     BadConfig, check_broker, check_client_metrics, check_compaction_lag, check_group, check_topic,

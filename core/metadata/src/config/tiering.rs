@@ -1,5 +1,6 @@
 //! The configs of a topic for tiered storage (KIP-405, KIP-950), and the rules between them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_formats::manifest::{MIN_LEADER_EPOCH, RESTORE_COPY, RESTORE_SOURCE};
@@ -11,6 +12,31 @@ use super::Layers;
 
 /// The value of a local retention limit that stands for the total limit.
 const AS_TOTAL: i64 = -2;
+
+/// The cluster's config that identifies its object store.
+pub const STORE_ID: &str = "remote.log.storage.id";
+
+/// The value of [`STORE_ID`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreId {
+    /// It is not set. A store may exist: that of an earlier release, or the source of a restore.
+    Unrecorded,
+    /// `new`: the cluster has no store yet, so a broker may create one.
+    New,
+    /// The cluster's store has this id.
+    Known(Uuid),
+}
+
+impl StoreId {
+    /// Parses the config's value. Returns `None` if it is invalid.
+    pub fn parse(value: Option<&str>) -> Option<StoreId> {
+        match value.map(str::trim) {
+            None => Some(StoreId::Unrecorded),
+            Some("new") => Some(StoreId::New),
+            Some(id) => id.parse().ok().map(StoreId::Known),
+        }
+    }
+}
 
 /// The topic whose remote records a restored topic continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +50,11 @@ pub struct RestoreSource {
 }
 
 impl RestoreSource {
+    /// The source in a topic's own configs, if it was restored.
+    pub fn of(configs: &BTreeMap<String, String>) -> Option<RestoreSource> {
+        RestoreSource::parse(configs.get(RESTORE_SOURCE)?)
+    }
+
     fn parse(text: &str) -> Option<RestoreSource> {
         let (cluster, rest) = text.split_once('/')?;
         let (topic, epoch) = rest.split_once('/')?;

@@ -157,7 +157,8 @@ pub(crate) struct Partition {
     pub current_in: LeaderEpoch,
     /// Whether the object store has records that this leader lacks. New ones would replace them.
     pub is_behind_store: bool,
-    /// The log's end when it started to lead without the manifest, until it has claimed that.
+    /// The first offset that a leader may have assigned without knowing the manifest, until this
+    /// one has claimed that.
     pub unchecked_from: Option<Offset>,
     /// The state of its closed log, until that has been reopened.
     pub before_reopening: Option<CommitState>,

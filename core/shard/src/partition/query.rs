@@ -19,7 +19,7 @@ pub(crate) enum Requester {
     Loader(u32, u64),
     /// The extraction with this number.
     Extraction(u64),
-    /// An upload to the object store, with the number of the read.
+    /// A tiered replica or its upload, with the number of the read.
     Upload(u64),
 }
 

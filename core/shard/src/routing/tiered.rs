@@ -22,13 +22,22 @@ impl Shard {
         (self.tiering.as_mut()).expect("only a broker with a store has tiered logs")
     }
 
+    /// Whether tiering may use the store. Only the metadata shows which store is the cluster's.
+    pub(crate) fn may_tier(&self) -> bool {
+        self.is_running() && self.metadata.image().is_some()
+    }
+
     /// Visits one slice of the tiered replicas that are due.
     pub(crate) fn tier_some(&mut self, now: Now, fx: &mut ShardEffects) {
-        if self.tiering.is_none() || !self.is_running() {
+        if self.tiering.is_none() || !self.may_tier() {
             return;
         }
         let appended = self.partitions.appended_bytes;
         self.tiering_mut().follow_producers(now.mono, appended);
+        if let Some(tiering) = &mut self.tiering {
+            let image = self.metadata.image_or_empty();
+            tiering.check_store(now.mono, &image, &mut self.dirs, fx);
+        }
         let waiters = self.tiering_mut().cache.settle(now.mono, fx);
         self.wake_waiters(now, waiters, fx);
         for _ in 0..limits::TIER_VISITS.of(fx.switch()) {

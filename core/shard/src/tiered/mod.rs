@@ -8,6 +8,7 @@
 //! | `upload`, `sweep` | creating and deleting segments |
 //! | `copy` | copying a restored segment from its source |
 //! | `purge` | deleting the objects of a deleted topic |
+//! | `identity` | checking that the store is the cluster's |
 //! | `requests` | the operations in flight |
 //!
 //! This file schedules them. A completion stores its result and makes its partition due, and a
@@ -15,6 +16,7 @@
 //! this.
 
 mod copy;
+mod identity;
 mod pace;
 mod purge;
 mod requests;
@@ -27,9 +29,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_log::Log;
-use ottla_machine::{DiskOp, Emit, Inspect, Now, Offset, Part, Rng, StoreResult, Time, Timers};
+use ottla_machine::{
+    DiskOp, Emit, Inspect, Now, Offset, Part, Rng, StoreResult, Time, Timers, plant,
+};
 use ottla_metadata::Image;
-use ottla_metadata::config::StaticConfig;
+use ottla_metadata::config::{STORE_ID, StaticConfig, StoreId};
 use ottla_protocol::Uuid;
 
 use crate::log_dirs::log_dir::LogDirs;
@@ -38,6 +42,7 @@ use crate::partition::{Partition, Partitions};
 use crate::state::operations::OpKind;
 use crate::state::throttle::Throttle;
 use crate::{Answer, PartitionId, ShardEffects, Start, limits, report_pool};
+use identity::{Check, Identity};
 use purge::Purge;
 pub(crate) use requests::Completion;
 use requests::{Caller, Requests, TaskSettings};
@@ -54,6 +59,7 @@ pub(crate) struct Tiering {
     purges: BTreeMap<PartitionId, Purge>,
     /// The deleted topics in the metadata that this broker has taken over, while it is responsible.
     deletions: Option<BTreeSet<Uuid>>,
+    identity: Identity,
     requests: Requests,
     quota: Throttle,
     pace: pace::UploadPace,
@@ -77,6 +83,7 @@ impl Tiering {
             tiers: BTreeMap::new(),
             purges: BTreeMap::new(),
             deletions: None,
+            identity: Identity::new(start.cluster_id.clone()),
             requests: Requests::default(),
             quota: Throttle::default(),
             pace: pace::UploadPace::default(),
@@ -93,6 +100,8 @@ impl Tiering {
 
     pub fn reconfigure(&mut self, now: Time, config: &StaticConfig) {
         self.settings = TaskSettings::of(config);
+        let recorded = StoreId::parse(config.text(STORE_ID));
+        (self.identity).set_recorded(recorded.unwrap_or(StoreId::Unrecorded));
         (self.quota).configure(now, config, "remote.log.manager.copy.max.bytes.per.second");
         (self.cache.quota).configure(now, config, "remote.log.manager.fetch.max.bytes.per.second");
         self.cache.settings = CacheSettings {
@@ -194,12 +203,36 @@ impl Tiering {
             is_unblocked.then_some(Time::ZERO),
             self.visits.next(),
             self.cache.deadline(),
+            self.identity.deadline(!self.tiers.is_empty()),
         ];
         deadlines.into_iter().flatten().min()
     }
 
     fn may_upload(&self) -> bool {
         self.uploading.len() < self.settings.uploads
+    }
+
+    /// Advances the check of the store's id, and fails the reads that have waited for it in vain.
+    pub fn check_store(
+        &mut self,
+        now: Time,
+        image: &Image,
+        dirs: &mut LogDirs,
+        fx: &mut ShardEffects,
+    ) {
+        let failed = self.identity.advance(&mut Check {
+            now,
+            image,
+            has_tiers: !self.tiers.is_empty(),
+            settings: &self.settings,
+            requests: &mut self.requests,
+            rng: &mut self.rng,
+            fx,
+        });
+        let (reads, why) = failed.unwrap_or_default();
+        for number in reads {
+            self.deliver(now, number, Completion::Store(Err(why.clone())), dirs, fx);
+        }
     }
 
     /// Takes the next partition to visit. Those that have waited for a resource come first.
@@ -284,10 +317,30 @@ impl Tiering {
         dirs: &mut LogDirs,
         fx: &mut ShardEffects,
     ) {
-        if result.is_ok() {
+        if self.requests.caller(number) == Caller::Identity {
+            self.requests.complete(number);
+            return self.identity.on_done(result);
+        }
+        if let Ok(output) = &result {
+            let is_trusted = self.identity.trusts(output);
+            plant!(fx, "tiered-missing-store-created-again" => let is_trusted = true);
+            if !is_trusted && self.requests.is_repeatable(number) {
+                return self.identity.hold(number);
+            }
             self.requests.succeeded_at = now;
         }
         let completion = self.requests.describe(number, result);
+        self.deliver(now, number, completion, dirs, fx);
+    }
+
+    fn deliver(
+        &mut self,
+        now: Time,
+        number: u64,
+        completion: Completion,
+        dirs: &mut LogDirs,
+        fx: &mut ShardEffects,
+    ) {
         let (Caller::Purge(id), Completion::Store(result)) =
             (self.requests.caller(number), &completion)
         else {
@@ -313,12 +366,14 @@ impl Tiering {
     /// Handles the completion of an operation of a tier or its upload.
     pub fn on_done(&mut self, number: u64, completion: Completion, fx: &mut ShardEffects) {
         let caller = self.requests.complete(number);
-        let (Caller::Tier(id) | Caller::Upload(id) | Caller::Purge(id)) = caller;
+        let (Caller::Tier(id) | Caller::Upload(id)) = caller else {
+            unreachable!("{caller:?} has only store operations");
+        };
         let Some(tier) = self.tiers.get_mut(&id) else {
             return;
         };
         match (caller, completion, &mut tier.upload) {
-            (Caller::Tier(_), Completion::Store(result), _) => tier.on_done(number, result),
+            (Caller::Tier(_), completion, _) => tier.on_done(number, completion),
             (_, completion, Some(upload)) => {
                 if upload.on_done(number, completion, &mut self.requests, fx) {
                     tier.backoff.reset();
@@ -329,8 +384,8 @@ impl Tiering {
         self.visit_now(id);
     }
 
-    /// Handles the log's response to an upload's read. A file range is read immediately, because
-    /// the file may be closed after this turn.
+    /// Handles the log's response to a read of a tier or its upload. A file range is read
+    /// immediately, because the file may be closed after this turn.
     pub fn on_log_read(&mut self, number: u64, answer: Answer, fx: &mut ShardEffects) {
         let result = match answer {
             Answer::Read(read) => match read.records.0.first() {
@@ -437,7 +492,7 @@ impl Tiering {
 
     /// Reports totals by topic. Only leaders count, so a sum over nodes counts each byte once.
     pub fn inspect(&self, partitions: &Partitions, out: &mut dyn Inspect) {
-        let mut topics = BTreeMap::<&str, [i64; 3]>::new();
+        let mut topics = BTreeMap::<&str, [i64; 4]>::new();
         for (id, tier) in &self.tiers {
             let partition = partitions.slot_of(*id).map(|slot| &partitions[slot]);
             let partition = partition.filter(|it| it.is_open() && it.metadata.leader == it.node);
@@ -445,20 +500,24 @@ impl Tiering {
                 partition.and_then(|it| Some((&it.topic, it.replica()?)))
                 && partition.is_some_and(|it| it.settings.log.tiered)
             {
-                let ([remote, pending, lag], log) =
+                let ([remote, pending, lag, detached], log) =
                     (topics.entry(topic).or_default(), replica.log());
                 *remote += tier.manifest.as_ref().map_or(0, |it| it.size()) as i64;
                 *pending += (tier.manifest.as_ref())
                     .map_or_else(|| log.size(), |it| log.size_beyond(it))
                     as i64;
                 *lag = tier.upload_lag_ms(self.now, log).max(*lag);
+                let segments = tier.manifest.iter().flat_map(|it| &it.detached);
+                *detached += segments.map(|it| it.size as i64).sum::<i64>();
             }
         }
         let lag = topics.values().map(|it| it[2]).max().unwrap_or(0);
         out.gauge("ottla_tiered_upload_lag_seconds", &[], lag / 1000);
-        for (topic, [remote, pending, _]) in topics.into_iter().take(limits::SHOWN_TOPICS) {
+        for (topic, [remote, pending, _, detached]) in topics.into_iter().take(limits::SHOWN_TOPICS)
+        {
             out.gauge("ottla_tiered_remote_bytes", &[("topic", topic)], remote);
             out.gauge("ottla_tiered_pending_bytes", &[("topic", topic)], pending);
+            out.gauge("ottla_tiered_detached_bytes", &[("topic", topic)], detached);
         }
         out.counter(
             "ottla_tiered_uploaded_bytes_total",

@@ -41,6 +41,7 @@ pub(super) enum Caller {
     Tier(PartitionId),
     Upload(PartitionId),
     Purge(PartitionId),
+    Identity,
 }
 
 /// The result of an operation. An error is a complete message.
@@ -51,11 +52,19 @@ pub(crate) enum Completion {
     Job(Result<RemoteProduct, String>),
 }
 
+#[derive(Clone, Debug)]
+struct Request {
+    caller: Caller,
+    /// The start of its error message.
+    what: String,
+    /// The key of a read that has not been repeated yet.
+    repeatable: Option<String>,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Requests {
     last: u64,
-    /// The caller of each operation, and the start of its error message.
-    in_flight: BTreeMap<u64, (Caller, String)>,
+    in_flight: BTreeMap<u64, Request>,
     /// The number of those that are not part of an upload.
     control: usize,
     /// The recent warnings, and the time at which they may be repeated.
@@ -73,34 +82,54 @@ impl Requests {
     }
 
     pub fn begin(&mut self, caller: Caller) -> Op {
-        self.begin_as(caller, String::new())
+        self.begin_as(caller, String::new(), None)
     }
 
-    fn begin_as(&mut self, caller: Caller, what: String) -> Op {
+    fn begin_as(&mut self, caller: Caller, what: String, repeatable: Option<String>) -> Op {
         self.last += 1;
         self.control += usize::from(!matches!(caller, Caller::Upload(_)));
-        self.in_flight.insert(self.last, (caller, what));
+        let request = Request {
+            caller,
+            what,
+            repeatable,
+        };
+        self.in_flight.insert(self.last, request);
         OpKind::Tiering.owner().op(self.last)
     }
 
     /// Issues a store operation, and returns its number.
     pub fn store(&mut self, caller: Caller, what: StoreOp, fx: &mut ShardEffects) -> u64 {
-        let op = self.begin_as(caller, format!("cannot {} {}", what.verb(), what.key()));
+        let failure = format!("cannot {} {}", what.verb(), what.key());
+        let read = matches!(what, StoreOp::Get(_)).then(|| what.key().to_owned());
+        let op = self.begin_as(caller, failure, read);
         fx.push(Effect::Store(op, what));
         op.seq
     }
 
+    pub fn is_repeatable(&self, number: u64) -> bool {
+        self.in_flight[&number].repeatable.is_some()
+    }
+
+    /// Issues a read again whose result was withheld from its caller.
+    pub fn repeat(&mut self, number: u64, fx: &mut ShardEffects) {
+        let request = self.in_flight.get_mut(&number);
+        let key = request.and_then(|it| it.repeatable.take());
+        let get = StoreOp::Get(key.expect("a read is held only once"));
+        fx.push(Effect::Store(OpKind::Tiering.owner().op(number), get));
+    }
+
     pub fn caller(&self, number: u64) -> Caller {
-        self.in_flight[&number].0
+        self.in_flight[&number].caller
     }
 
     pub fn describe(&self, number: u64, result: StoreResult) -> Completion {
-        let what = &self.in_flight[&number].1;
+        let what = &self.in_flight[&number].what;
         Completion::Store(result.map_err(|fault| format!("{what} in the object store: {fault}")))
     }
 
     pub fn complete(&mut self, number: u64) -> Caller {
-        let (caller, _) = (self.in_flight.remove(&number)).expect("an operation completes once");
+        let request = self.in_flight.remove(&number);
+        let caller = request.expect("an operation completes once").caller;
         self.control -= usize::from(!matches!(caller, Caller::Upload(_)));
         caller
     }
@@ -118,11 +147,11 @@ impl Requests {
 
     /// Whether this caller has an operation in flight.
     pub fn has_caller(&self, caller: Caller) -> bool {
-        self.in_flight.values().any(|(it, _)| *it == caller)
+        self.in_flight.values().any(|it| it.caller == caller)
     }
 
     pub fn check(&self) {
-        let callers = self.in_flight.values().map(|(caller, _)| caller);
+        let callers = self.in_flight.values().map(|it| it.caller);
         let control = callers.filter(|it| !matches!(it, Caller::Upload(_)));
         assert_eq!(
             self.control,

@@ -53,19 +53,25 @@ pub(super) fn reconcile(
 ) -> Option<String> {
     let (start, end) = (manifest.start.max(log.start_offset()), manifest.end());
     let shared = log.shared_end(manifest, true).min(own_from.unwrap_or(end));
+    let mut lost = shared.max(start)..end;
+    if let Some(own_from) = own_from {
+        // The log start offset has passed this log's records there, and not the store's.
+        lost.start = lost.start.min(own_from.max(manifest.start));
+        detach(manifest, own_from);
+    }
     manifest.advance_start(start);
     detach(manifest, shared);
     reattach(manifest, log);
-    let mut lost = shared.max(start)..end;
     if manifest.segments.is_empty() || manifest.end() < log.local_start() {
         detach(manifest, Offset(0));
         manifest.start = log.local_start();
-        lost = start..end.max(log.local_start());
+        lost = lost.start.min(start)..end.max(log.local_start());
     }
     (!lost.is_empty()).then(|| {
         format!(
             "the remote records at offsets {}..{} do not continue into this leader's log, so they \
-             are no longer served. Their objects stay in the store until retention.ms has passed",
+             are no longer served. Their objects stay in the store until retention.ms has passed. \
+             To get them back, see \"Detached records\" in docs/tiered-storage.md",
             lost.start, lost.end
         )
     })

@@ -318,7 +318,7 @@ impl World {
             ShardReply::Extracted(_, result) => self.extracted.push(result),
             ShardReply::RepairFetch(fetch) => self.repair_fetches.push(fetch),
             ShardReply::Corruption(report) => self.corruption = report,
-            ShardReply::Elected => {}
+            ShardReply::Elected | ShardReply::StoreFound(_) => {}
             ShardReply::Started => self.started = true,
             ShardReply::Placed(placed) => self.placed.extend(placed),
             ShardReply::Offline(dir, why) => {

@@ -475,6 +475,10 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "remote.log.reader.max.pending.tasks" Int "100" [1..] Medium readonly;
     "remote.log.reader.threads" Int "10" [1..] Medium cluster
         => "The number of chunks that the broker downloads concurrently.";
+    "remote.log.storage.id" String null [filled] Low cluster internal
+        => "The id of the cluster's object store, which the brokers record at its first use. \
+            They use no other store. Set it to `new` to replace a lost one. Kafka does not have \
+            this setting.";
     "remote.log.storage.manager.class.name" String null [filled] Medium readonly;
     "remote.log.storage.manager.class.path" String null any Medium readonly;
     "remote.log.storage.manager.impl.prefix" String "rsm.config." [filled] Medium readonly;

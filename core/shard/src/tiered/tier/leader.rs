@@ -112,7 +112,7 @@ impl Tier {
             sometimes!(v.fx, "a segment was uploaded");
             self.due_since = None;
         }
-        self.publish(manifest, v);
+        self.publish(manifest, None, v);
         start_leading(v);
         Ok(())
     }

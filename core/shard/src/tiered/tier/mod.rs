@@ -15,9 +15,11 @@
 //! - Fenced retries: a failed write may still take effect. The leader therefore deletes nothing
 //!   until another write has succeeded, which invalidates the failed one's condition.
 //! - No reused offsets: a leader that knows of later remote records accepts no writes.
+//! - No replaced records: remote records that the log contradicts are detached, and not deleted.
 //! - Objects last: the log start offset advances, then the manifest, and then objects are deleted.
 
 mod copying;
+mod history;
 mod leader;
 mod takeover;
 
@@ -30,7 +32,7 @@ use ottla_machine::{
 use ottla_metadata::Image;
 use ottla_metadata::config::TieringConfig;
 
-use super::requests::{Backoff, Caller, Requests, TaskSettings};
+use super::requests::{Backoff, Caller, Completion, Requests, TaskSettings};
 use super::revision;
 use super::sweep::Sweep;
 use super::upload::Upload;
@@ -39,6 +41,7 @@ use crate::partition::query::PendingQuery;
 use crate::state::throttle::Throttle;
 use crate::{PartitionId, ShardEffects, limits};
 use copying::Copying;
+use history::{Comparison, Sample};
 
 /// A step that the shard takes for a tiered replica.
 #[derive(Clone, Debug)]
@@ -108,6 +111,8 @@ pub(super) enum Blocker {
 #[derive(Clone, Debug)]
 enum Call {
     Manifest,
+    /// A batch of the local log, to compare with the manifest that has been read.
+    Batch(Box<Comparison>, Sample),
     /// The manifest in this directory, from which the topic is restored from this epoch on.
     Source(String, LeaderEpoch),
     /// A write of this manifest, which no longer lists these segments.
@@ -139,7 +144,9 @@ pub(super) struct Tier {
     /// The manifest's version, while this leader has claimed it.
     version: Option<Version>,
     call: Option<(u64, Call)>,
-    result: Option<Result<StoreOutput, String>>,
+    result: Option<Completion>,
+    /// The last epoch of which the log and the store were found to have the same records.
+    compared: LeaderEpoch,
     pub upload: Option<Upload>,
     copying: Copying,
     sweep: Sweep,
@@ -172,6 +179,7 @@ impl Tier {
             version: None,
             call: None,
             result: None,
+            compared: LeaderEpoch::NONE,
             upload: None,
             copying: Copying::default(),
             sweep: Sweep::default(),
@@ -221,7 +229,7 @@ impl Tier {
     }
 
     /// Stores the result of a call for the next visit, unless the role has changed since.
-    pub fn on_done(&mut self, number: u64, result: Result<StoreOutput, String>) {
+    pub fn on_done(&mut self, number: u64, result: Completion) {
         if self.call.as_ref().is_some_and(|it| it.0 == number) {
             self.result = Some(result);
         }
@@ -305,47 +313,57 @@ impl Tier {
     fn on_result(
         &mut self,
         call: Call,
-        result: Result<StoreOutput, String>,
+        completion: Completion,
         v: &mut Visit<'_>,
     ) -> Result<(), String> {
-        match (call, self.term.0) {
-            (Call::Manifest, Some(epoch)) => self.claim(epoch, parse(&self.dir, result?)?, v),
-            (Call::Manifest, None) => self.follow(parse(&self.dir, result?)?.map(|it| it.0), v),
-            (Call::Source(dir, epoch), _) => {
+        match (call, completion) {
+            (Call::Manifest, Completion::Store(result)) => {
+                self.on_manifest(parse(&self.dir, result?)?, v)
+            }
+            (Call::Batch(comparison, sample), Completion::Read(batch)) => {
+                self.on_batch(*comparison, sample, batch.ok(), v)
+            }
+            (Call::Source(dir, epoch), Completion::Store(result)) => {
                 let source = parse(&dir, result?)?.map(|it| it.0);
                 self.on_source(source, dir, epoch, v);
                 Ok(())
             }
-            (Call::Commit(manifest, expired), _) => {
+            (Call::Commit(manifest, expired), Completion::Store(result)) => {
                 self.on_committed(*manifest, &expired, result, v)
             }
-            (Call::Producers(segment, purpose), _) => {
+            (Call::Producers(segment, purpose), Completion::Store(result)) => {
                 let producers = self.producers_in(&segment, result?, v)?;
                 self.on_producers(producers, purpose, v);
                 Ok(())
             }
-            (Call::Copy, _) => {
+            (Call::Copy, Completion::Store(result)) => {
                 self.on_copied(result, v);
                 Ok(())
             }
-            (Call::List | Call::Delete, _) => {
+            (Call::List | Call::Delete, Completion::Store(result)) => {
                 self.on_swept(result?, v);
                 Ok(())
             }
+            (call, completion) => unreachable!("{call:?} cannot return {completion:?}"),
         }
     }
 
     fn missing_manifest(&self) -> String {
         format!(
             "{} is missing in the object store, although records of this partition were deleted \
-             from the disks. Check remote.log.storage.url, restore the object, or give up the \
-             remote records (ottla topic trim)",
+             from the disks. Restore the object, or give up the remote records (ottla topic trim)",
             manifest_key(&self.dir)
         )
     }
 
-    /// Handles the manifest that a follower has read.
-    fn follow(&mut self, manifest: Option<Manifest>, v: &mut Visit<'_>) -> Result<(), String> {
+    /// Handles the manifest that a follower has read. The store lacks the log's records from
+    /// `own_from` on.
+    fn follow(
+        &mut self,
+        manifest: Option<Manifest>,
+        own_from: Option<Offset>,
+        v: &mut Visit<'_>,
+    ) -> Result<(), String> {
         let assigned = v.log().assigned();
         let restart_near = self.restart_near.take().filter(|near| assigned < *near);
         let Some(manifest) = manifest else {
@@ -361,7 +379,7 @@ impl Tier {
             true => manifest.end(),
             false => revision::restart_offset(&manifest, assigned, near),
         });
-        self.publish(manifest, v);
+        self.publish(manifest, own_from, v);
         if restart_at.is_some_and(|at| at <= assigned) {
             return Err(format!(
                 "cannot replicate: the leader has moved records to tiered storage that {} does \
@@ -377,8 +395,9 @@ impl Tier {
     }
 
     /// Makes a manifest that the store has just confirmed available to readers and to retention.
-    fn publish(&mut self, manifest: Manifest, v: &mut Visit<'_>) {
-        let uploaded = v.log().shared_end(&manifest, false);
+    fn publish(&mut self, manifest: Manifest, own_from: Option<Offset>, v: &mut Visit<'_>) {
+        let shared = v.log().shared_end(&manifest, false);
+        let uploaded = shared.min(own_from.unwrap_or(shared));
         v.log_mut().set_uploaded(uploaded);
         v.log_mut().cover_holes(&manifest);
         v.actions.push(TierAction::Retain);
