@@ -21,4 +21,7 @@ pub struct StoreScript {
     /// A key accepts one write in this time, as on GCS and R2. This rule outlasts the horizon.
     #[serde(default)]
     pub write_interval: Nanos,
+    /// A process that first uses an existing store finds an empty mount point for a while.
+    #[serde(default)]
+    pub unmounted: u64,
 }

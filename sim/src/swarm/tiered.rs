@@ -100,6 +100,7 @@ fn store(stream: &mut Stream, is_faulty: bool, horizon: Nanos) -> StoreScript {
         lands_late,
         outages,
         write_interval: stream.size(20 * MS, 120 * MS) * u64::from(stream.one_in(3)),
+        unmounted: stream.below(3) * u64::from(is_faulty),
     }
 }
 

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 
 use ottla_machine::{Op, StoreFault, StoreOp, StoreResult};
+use ottla_metadata::Resource;
+use ottla_metadata::config::{STORE_ID, StoreId};
 
 use super::World;
 use crate::draw::Domain;
@@ -35,6 +37,8 @@ pub(super) struct Traffic {
     sent: u64,
     /// The last write of each key, if the store limits their rate.
     written: BTreeMap<String, Nanos>,
+    /// When the store is mounted for each process that has used it.
+    mounted: BTreeMap<u32, Nanos>,
 }
 
 impl World {
@@ -76,6 +80,21 @@ impl World {
         self.send_store(timeout, Message::Response { life, op, result });
     }
 
+    /// Whether a process reaches the store, and not an empty mount point.
+    fn is_mounted(&mut self, life: u32) -> bool {
+        let store = self.script.store.as_ref().expect("the run has a store");
+        let configs = self.observer.image().config(&Resource::cluster());
+        let id = configs.and_then(|it| it.get(STORE_ID)).map(String::as_str);
+        // Before that, no broker can tell a mount point from a new store.
+        let is_recorded = matches!(StoreId::parse(id), Some(StoreId::Known(_)));
+        let (draw, n) = (self.env.draw, u64::from(life));
+        let is_late =
+            is_recorded && store.unmounted > 0 && draw.one_in(Domain::Store, 6, n, store.unmounted);
+        let delay = draw.below(Domain::Store, 7, n, 8 * SECOND) * u64::from(is_late);
+        let at = self.store.mounted.entry(life).or_insert(self.now + delay);
+        self.script.horizon.min(*at) <= self.now
+    }
+
     fn perform_in_store(&mut self, what: StoreOp, is_late: bool) -> StoreResult {
         let store = self.script.store.as_ref().expect("the run has a store");
         let interval = store.write_interval;
@@ -99,7 +118,10 @@ impl World {
                 self.trace(Lane::Disk(node_of(life)), || {
                     format!("the store performs: {what:?}")
                 });
-                let result = self.perform_in_store(what, op.is_none());
+                let result = match self.is_mounted(life) {
+                    true => self.perform_in_store(what, op.is_none()),
+                    false => self.observer.store.mount_point.apply(what),
+                };
                 if let Some(op) = op {
                     self.send_store(0, Message::Response { life, op, result });
                 }

@@ -4,6 +4,8 @@
 //! - A manifest's generation and owner never decrease, and it loses only records below the log
 //!   start offset. After an unclean election, it also loses those that its owner's log replaces.
 //! - A leader drops no remote records that are more up to date than its own log.
+//! - The segments that it drops stay in the store as detached ones, unless retention applies.
+//! - No broker writes a manifest or a segment to the empty mount point of the store.
 //! - A replica lacks only records that the manifest has, or that the log start offset has passed.
 //! - The log start offset passes only records that retention or DeleteRecords may delete.
 //! - Once the store is idle, all stable records are uploaded unless uploads are disabled, and no
@@ -82,6 +84,9 @@ impl Oracle for Tiered {
     fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
         if scene.script.store.is_none() {
             return Ok(());
+        }
+        if let Some(key) = scene.observer.store.misplaced_object() {
+            return fired!("{key} was written while the store was not mounted");
         }
         let changes = &scene.observer.store.changes;
         for dir in &changes[std::mem::replace(&mut self.checked, changes.len())..] {
@@ -169,6 +174,23 @@ fn check_orphans(scene: &Scene<'_>, dir: &str, manifest: &Manifest) -> Verdict {
     Ok(())
 }
 
+/// Checks that the segments which have left the log are still in the store.
+fn check_detached(scene: &Scene<'_>, dir: &str, old: &Manifest, new: &Manifest) -> Verdict {
+    let may_expire = new.topic.config("retention.ms") != Some("-1");
+    for segment in old.segments_from(new.start).iter().chain(&old.detached) {
+        let name = segment.name();
+        // A detached segment may have returned to the log, whose start has then passed it.
+        let is_kept = new.lists(segment.id) || may_expire || segment.end <= new.start;
+        require!(is_kept, "{dir}/{name} has left the manifest")?;
+    }
+    for segment in &new.detached {
+        let key = SegmentIndex::key(&new.dir_of(dir, segment));
+        let exists = scene.observer.store.bucket.objects.contains_key(&key);
+        require!(exists, "{key} is detached, but was deleted")?;
+    }
+    Ok(())
+}
+
 impl Known {
     /// Checks a leader that decides to drop remote records. It may append before the store shows that.
     fn check_dropping(&self, scene: &Scene<'_>, partition: Partition) -> Verdict {
@@ -206,6 +228,7 @@ impl Known {
                 from <= to || is_replaced || old.segments.is_empty(),
                 "{name}: the manifest's end went from {from} to {to}"
             )?;
+            check_detached(scene, dir, old, &manifest)?;
         }
         let (start, allowed) = (manifest.start.0, truth.highest_start);
         require!(

@@ -15,6 +15,8 @@ pub struct StoreTruth {
     /// The segment directories that no leader can know of: an object has arrived late, or from a
     /// deposed leader, after the last listing.
     pub unlisted: BTreeSet<String>,
+    /// The objects that brokers have written while the store was not mounted.
+    pub mount_point: Bucket,
 }
 
 /// The first `count` components of a key.
@@ -24,11 +26,17 @@ fn ancestor(key: &str, count: usize) -> &str {
         .map_or(key, |(end, _)| &key[..end])
 }
 
+/// Whether a key is that of the store's id.
+fn is_id(key: &str) -> bool {
+    key.ends_with("/store-id")
+}
+
 impl StoreTruth {
     /// Performs an operation. It `is_late` if its caller was told that it has failed.
     pub fn apply(&mut self, op: StoreOp, is_late: bool) -> StoreResult {
         let (partition, segment) = (ancestor(op.key(), 3), ancestor(op.key(), 4));
         match &op {
+            _ if is_id(op.key()) => {}
             StoreOp::Put(key, ..) if key != segment => {
                 let epoch =
                     RemoteSegment::parse_name(&segment[partition.len() + 1..]).map(|it| it.0);
@@ -41,6 +49,12 @@ impl StoreTruth {
             StoreOp::Get(_) => {}
         }
         self.bucket.apply(op)
+    }
+
+    /// A manifest or segment that was written while the store was not mounted. A broker whose
+    /// metadata lags may write an id there, which the controller rejects.
+    pub fn misplaced_object(&self) -> Option<&String> {
+        self.mount_point.objects.keys().find(|it| !is_id(it))
     }
 
     /// The manifest in a partition's directory.
