@@ -180,7 +180,8 @@ def test_metrics_follow_uploads_reads_and_an_outage(single: Ottla, store: Path) 
     await_remote(single, 1500)
     size, idle = stored_bytes(store), metrics(single)
     assert size < idle.pop("uploaded_bytes_total") < size * 1.01
-    assert idle == {"remote_bytes": size, "pending_bytes": 0, "upload_lag_seconds": 0, "downloaded_bytes_total": 0, "errors_total": 0}
+    assert idle == {"remote_bytes": size, "pending_bytes": 0, "detached_bytes": 0, "upload_lag_seconds": 0,
+                    "downloaded_bytes_total": 0, "errors_total": 0}
     assert len(consume(single.address)) == 1500 and size < metrics(single)["downloaded_bytes_total"] < size * 1.01
     with outage(store):
         produce(single.address, range(1500, 1600))
@@ -268,7 +269,7 @@ def test_retention_and_deletion_remove_only_the_clusters_own_objects(single: Ott
     originals = set(store.rglob("*.log"))
     node = own("second", settings=single.settings).start()
     cli = Cli(tmp_path, node.address)
-    cli("topic", "restore", "--from", store.as_uri(), "t")
+    cli("topic", "restore", "--from", store.as_uri(), "t", "--no-copy")
     produce(node.address, range(3000, 7000))
     await_remote(node, 7000)
     added = sorted(set(store.rglob("*.log")) - originals)
@@ -348,6 +349,99 @@ def test_turning_tiering_off_again_needs_confirmation(single: Ottla, tmp_path: P
 
 def test_a_restore_that_finds_no_topic_fails(single: Ottla, store: Path, tmp_path: Path) -> None:
     assert "check --from" in Cli(tmp_path, single.address).error("topic", "restore", "--from", (store / "mistyped").as_uri())
+
+
+def await_rejected_store(node: Ottla) -> None:
+    wait_until(lambda: "does not lead to this cluster's object store" in node.log(), "the node to reject the store", 20)
+
+
+@pytest.mark.parametrize("kind", ["missing", "mount-point", "earlier-release"])
+def test_a_node_that_starts_without_its_store_creates_no_other(single: Ottla, store: Path, tmp_path: Path, kind: str) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    Cli(tmp_path, single.address)("topic", "create", "old", *(f"-c{name}={it}" for name, it in TIERED.items()))
+    Cli(tmp_path, single.address)("produce", "old", "-v", "personal")
+    wait_until(lambda: len(list(store.rglob("*.log"))) == 2, "the upload")
+    single.stop()
+    away = store.rename(tmp_path / "away")
+    if kind != "missing":
+        store.mkdir()
+    if kind == "earlier-release":
+        Cli(tmp_path, single.start().address)("cluster", "config", "--unset", "remote.log.storage.id", "--yes")
+        single.stop()
+        next(away.glob("*/store-id")).unlink()
+    cli = Cli(tmp_path, single.start().address)
+    cli("topic", "delete", "old", "--yes")
+    cli("topic", "create", "new", *(f"-c{name}={it}" for name, it in TIERED.items()))
+    produce(single.address, range(10, 20))
+    assert list(store.rglob("*")) == [] and store.exists() == (kind != "missing")
+    await_rejected_store(single)
+    assert offset(single, EARLIEST_LOCAL) == 10
+
+    away.rename(store)
+    await_remote(single, 20)
+    assert consume(single.address) == [value(it) for it in range(20)]
+    wait_until(lambda: not any(b"personal" in it.read_bytes() for it in store.rglob("*.log")), "the deleted topic's objects to be deleted")
+    wait_until(lambda: next(store.glob("*/store-id")).read_text().strip() in cli("cluster", "config"), "the store's id in the metadata")
+
+
+def test_a_broker_that_has_never_seen_the_store_creates_no_other(tmp_path: Path, store: Path) -> None:
+    cluster = Cluster.static(tmp_path, settings={**QUICK, "remote.log.storage.url": store.as_uri()})
+    mount_point, node = tmp_path / "mount-point", cluster.nodes[3]
+    node.settings = {**node.settings, "remote.log.storage.url": mount_point.as_uri()}
+    try:
+        cluster.start()
+        cli, configs = Cli(tmp_path, cluster.address), [f"-c{name}={it}" for name, it in TIERED.items()]
+        cli("topic", "create", "first", "--assignment", "1", *configs)
+        wait_until(lambda: list(store.rglob("manifest")), "the first manifest")
+        cli("topic", "create", "t", "--assignment", "3", *configs)
+        produce(cluster.address, range(10))
+        await_rejected_store(node)
+        assert not mount_point.exists() and offset(node, EARLIEST_LOCAL) == 0
+        mount_point.symlink_to(store)
+        await_remote(node, 10)
+    finally:
+        cluster.kill()
+
+
+def test_a_running_node_uploads_nothing_to_an_emptied_store_until_it_is_replaced(single: Ottla, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    # Like a bucket, the directory itself stays valid.
+    shutil.rmtree(next(store.glob("*/")))
+    produce(single.address, range(10, 20))
+    await_rejected_store(single)
+    assert not list(store.rglob("manifest")) and offset(single, EARLIEST_LOCAL) == 10
+
+    cli = Cli(tmp_path, single.address)
+    cli(*re.findall(r"ottla (cluster config -c \S+)", single.log())[0].split(), "--yes")
+    wait_until(lambda: "ottla topic trim" in single.log(), "the leader to report the lost records")
+    cli("topic", "trim", "t", "--before", 10, "--yes")
+    await_remote(single, 20)
+    assert consume(single.address, 10) == [value(it) for it in range(10, 20)]
+
+
+def test_a_store_moves_with_its_objects(single: Ottla, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    single.stop()
+    single.settings = {**single.settings, "remote.log.storage.url": store.rename(tmp_path / "moved").as_uri()}
+    produce(single.start().address, range(10, 20))
+    await_remote(single, 20)
+    assert consume(single.address) == [value(it) for it in range(20)] and not store.exists()
+
+
+def test_a_restore_waits_for_brokers_without_the_store(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:
+    produce(single.address, range(10))
+    await_remote(single, 10)
+    mount_point = tmp_path / "mount-point"
+    node = own("second", settings={**QUICK, "remote.log.storage.url": mount_point.as_uri()}).start()
+    cli, restore = Cli(tmp_path, node.address), ("topic", "restore", "--from", store.as_uri())
+    assert "has not read the store" in cli.error(*restore, "--timeout", "3s")
+    await_rejected_store(node)
+    mount_point.symlink_to(store)
+    cli(*restore)
+    assert consume(node.address) == [value(it) for it in range(10)]
 
 
 def test_an_error_in_the_options_names_their_setting(own: Own, store: Path) -> None:
@@ -494,12 +588,74 @@ def go_back_to_a_backup(node: Ottla, restarts: int) -> None:
     backup.rename(node.data)
 
 
-def test_a_node_from_a_backup_keeps_the_records_that_it_acknowledges_during_an_outage(single: Ottla, store: Path) -> None:
-    go_back_to_a_backup(single, restarts=0)
+def detached(own: Own, store: Path, tmp_path: Path) -> list[bytes]:
+    """The values in the detached segments of `t` from offset 10 on, read as the manual describes."""
+    [row] = Cli(tmp_path, None).json("topic", "restore", "--from", store.as_uri(), "t", "--dry-run")
+    scratch = own("scratch").start()
+    Cli(tmp_path, scratch.address)("topic", "create", "t", "-c", "retention.ms=-1")
+    scratch.stop()
+    (scratch.data / "t-0").mkdir(exist_ok=True)
+    for segment in (store / it for it in row["detached"]):
+        (scratch.data / "t-0" / f"{segment.name[:20]}.log").write_bytes(b"".join(it.read_bytes() for it in sorted(segment.glob("*.log"))))
+    return consume(scratch.start().address, 10)
+
+
+@pytest.mark.parametrize(("restarts_before", "written", "restarts_after"), [(0, 5, 0), (0, 5, 1), (0, 15, 1), (1, 5, 1)])
+def test_a_node_from_a_backup_keeps_its_own_and_the_stores_records_after_an_outage(
+        single: Ottla, own: Own, store: Path, tmp_path: Path, restarts_before: int, written: int, restarts_after: int) -> None:
+    go_back_to_a_backup(single, restarts_before)
     with outage(store):
-        produce(single.start().address, range(100, 105))
-    await_remote(single, 15)
-    assert consume(single.address) == [value(it) for it in (*range(10), *range(100, 105))]
+        produce(single.start().address, range(100, 100 + written))
+        for _ in range(restarts_after):
+            single.stop()
+            single.start()
+    wait_until(lambda: "offsets 10..20 do not continue" in single.log(), "the leader to report the store's records", 20)
+    await_remote(single, 10 + written)
+    assert consume(single.address) == [value(it) for it in (*range(10), *range(100, 100 + written))]
+    assert metrics(single)["detached_bytes"] > 10_000
+    assert detached(own, store, tmp_path) == [value(it) for it in range(10, 20)]
+
+
+def test_trimming_a_node_from_a_backup_does_not_delete_the_stores_later_records(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:
+    go_back_to_a_backup(single, restarts=0)
+    later = max(store.rglob("*.log"))
+    with outage(store):
+        produce(single.start().address, range(100, 115))
+        Cli(tmp_path, single.address)("topic", "trim", "t", "--before", 22, "--yes")
+    await_remote(single, 25)
+    assert later.exists()
+    assert detached(own, store, tmp_path) == [value(it) for it in range(10, 20)]
+
+
+def test_a_new_leader_from_a_backup_keeps_what_its_predecessor_wrote_in_an_outage(pair: Cluster, own: Own, store: Path, tmp_path: Path) -> None:
+    def leader() -> Ottla:
+        return pair.nodes[wait_until(lambda: max(0, pair.partitions("t")[0][0]), "a leader")]
+
+    def start() -> None:
+        """Both histories continue in the same leader epoch."""
+        pair.start()
+        wait_until(pair.fully_replicated, "both replicas to be in sync", 60, 0.1)
+        Cli(tmp_path, pair.address)("topic", "alter", "t", "--yes", "-c", "remote.log.min.leader.epoch=50")
+
+    produce(pair.address, range(10))
+    await_remote(leader(), 10)
+    pair.stop()
+    backups = {node: shutil.copytree(node.data, tmp_path / f"backup-{number}") for number, node in pair.nodes.items()}
+    start()
+    produce(pair.address, range(10, 20))
+    await_remote(leader(), 20)
+    pair.kill()
+    for node, backup in backups.items():
+        shutil.rmtree(node.data)
+        backup.rename(node.data)
+    with outage(store):
+        start()
+        produce(pair.address, range(100, 115))
+        leader().stop()
+    running = next(it for it in (pair.nodes[1], pair.nodes[2]) if it.alive())
+    await_remote(running, 25)
+    assert consume(running.address) == [value(it) for it in (*range(10), *range(100, 115))]
+    assert detached(own, store, tmp_path) == [value(it) for it in range(10, 20)]
 
 
 def test_a_node_from_a_backup_serves_its_records_and_continues_after_the_store(single: Ottla, tmp_path: Path) -> None:
@@ -568,7 +724,8 @@ def test_a_restore_keeps_the_retention_that_the_topic_has_inherited(own: Own, st
     assert str(60 * 86_400_000) in str(cli.json("topic", "describe", "t"))
 
 
-def test_a_copied_restore_outlives_its_source(single: Ottla, own: Own, store: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("drill", [False, True], ids=["directly", "after-a-drill"])
+def test_a_restore_outlives_its_source(single: Ottla, own: Own, store: Path, tmp_path: Path, drill: bool) -> None:
     produce(single.address, range(1500))
     await_remote(single, 1500)
     originals = list(store.rglob("*.log"))
@@ -581,9 +738,10 @@ def test_a_copied_restore_outlives_its_source(single: Ottla, own: Own, store: Pa
     away = segment.rename(tmp_path / "away")
     assert segment.name in cli.error(*restore)
     away.rename(segment)
-    cli(*restore)
-    assert "restore-not-copied" in [it.get("name") for it in cli.json("doctor", code=None)]
-    cli(*restore, "--copy")
+    cli(*restore, *["--no-copy"] * drill)
+    assert ("restore-not-copied" in [it.get("name") for it in cli.json("doctor", code=None)]) == drill
+    if drill:
+        cli(*restore, "--copy")
     Cli(tmp_path, single.address)("topic", "delete", "t", "--yes")
     wait_until(lambda: not any(it.exists() for it in originals), "the source's objects to be deleted")
     produce(node.address, range(1500, 1510))
