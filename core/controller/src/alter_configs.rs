@@ -106,11 +106,7 @@ fn alter(
         standby::check_replacement(draft.image(), requested)?;
         state_topics::check_change(&proposal, ctx)?;
         durability::record_switch(draft, &resource.name, &values);
-        if new.is_enabled || !old.may_have_objects() {
-            tiering::record_first_use(draft, &new);
-        }
-        tiering::record_disabling(draft, &resource.name, &old, &new);
-        tiering::raise_leader_epochs(draft, &resource.name, &new);
+        tiering::record_change(draft, &resource.name, &old, &new);
     }
     let writes_unchanged = scope == Scope::Broker;
     changed.retain(|(name, value)| writes_unchanged || before.get(*name) != value.as_ref());

@@ -67,6 +67,20 @@ pub(crate) fn check_change(
     }
 }
 
+/// Writes the records that follow from a change of a topic's configs.
+pub(crate) fn record_change(
+    draft: &mut Draft,
+    topic: &str,
+    before: &TieringConfig,
+    after: &TieringConfig,
+) {
+    if after.is_enabled || !before.may_have_objects() {
+        record_first_use(draft, after);
+    }
+    record_disabling(draft, topic, before, after);
+    raise_leader_epochs(draft, topic, after);
+}
+
 fn store_id(image: &Image) -> Option<StoreId> {
     let value = image.config(&Resource::cluster());
     StoreId::parse(value.and_then(|it| it.get(STORE_ID)).map(String::as_str))
@@ -125,7 +139,7 @@ pub(crate) fn check_store_id(
 }
 
 /// Applies `remote.log.min.leader.epoch`. Only a complete partition record can skip epochs.
-pub(crate) fn raise_leader_epochs(draft: &mut Draft, topic: &str, config: &TieringConfig) {
+fn raise_leader_epochs(draft: &mut Draft, topic: &str, config: &TieringConfig) {
     let (Some(epoch), Some(topic)) = (config.min_leader_epoch, draft.image().topic_named(topic))
     else {
         return;
@@ -145,12 +159,7 @@ pub(crate) fn raise_leader_epochs(draft: &mut Draft, topic: &str, config: &Tieri
 }
 
 /// Records that a change leaves objects to delete, so that no later change can cancel that.
-pub(crate) fn record_disabling(
-    draft: &mut Draft,
-    topic: &str,
-    before: &TieringConfig,
-    after: &TieringConfig,
-) {
+fn record_disabling(draft: &mut Draft, topic: &str, before: &TieringConfig, after: &TieringConfig) {
     let image = draft.image();
     let entry = Untiered(image.topic_named(topic).expect("the topic exists").id);
     let is_disabled = before.is_enabled && !after.is_enabled;
