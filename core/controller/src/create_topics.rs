@@ -106,14 +106,17 @@ fn create(
         let topic_name = topic.name.as_str().into();
         draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
     }
-    let epoch = draft.image().unused_leader_epoch();
+    let epoch = draft.image().unused_leader_epoch(&topic.name);
     age!(ctx.view.switch => let epoch = LeaderEpoch::AGED);
-    first_epochs::record_creation(draft, created.id, epoch, created.partitions);
+    // A restored topic recognizes its added partitions by their low epochs.
+    if source.is_none() {
+        first_epochs::record_creation(draft, created.id, epoch, created.partitions);
+    }
     for (index, replicas) in placed.iter().enumerate() {
         let mut record = new_partition(draft.image(), view, created.id, index as i32, replicas);
         if let Some(source) = &tiering.source {
             // Clients ignore metadata with an older epoch than that of a record they have read.
-            record.leader_epoch = record.leader_epoch.max(source.epoch.0);
+            record.leader_epoch = source.epoch.max(epoch).0;
         }
         age!(ctx.view.switch => record.partition_epoch = LeaderEpoch::AGED.0);
         draft.push(MetadataRecord::Partition(record));

@@ -1,4 +1,5 @@
-//! Starts each topic above the leader epochs of all deleted topics; see [`FirstEpoch`].
+//! Starts each topic above the leader epochs of the deleted topics with its name;
+//! see [`FirstEpoch`].
 
 use ottla_machine::LeaderEpoch;
 use ottla_metadata::FirstEpoch;
@@ -30,8 +31,8 @@ pub(crate) fn record_deletion(draft: &mut Draft, topic_id: Uuid) {
     let highest = topic.partitions.iter().map(|it| it.leader_epoch.0).max();
     let unused = highest.unwrap_or(0).saturating_add(1);
     let unused = LeaderEpoch(unused.min(limits::FIRST_LEADER_EPOCH));
-    if draft.image().unused_leader_epoch() < unused {
-        draft.push(FirstEpoch::unused_record(unused));
+    if draft.image().unused_leader_epoch(&topic.name) < unused {
+        draft.push(FirstEpoch::unused_record(&topic.name, unused));
     }
     if draft.image().first_epoch(topic_id).is_some() {
         draft.push(FirstEpoch::record(topic_id, None));

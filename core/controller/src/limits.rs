@@ -11,9 +11,9 @@ pub const BATCH_BYTES: Limit = Limit::new("bytes of a metadata batch", 4 << 20, 
 /// the decision in one turn.
 pub const PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// The highest leader epoch at which a topic starts. A user can raise a tiered topic's epoch nearly
-/// this far, and its deletion must leave later topics enough epochs.
-pub const FIRST_LEADER_EPOCH: i32 = 1 << 30;
+/// The highest leader epoch at which a topic starts. A user can raise a tiered topic's epoch to 2^30,
+/// and its successors must stay well below that to be restorable.
+pub const FIRST_LEADER_EPOCH: i32 = 1 << 29;
 
 /// Configs that one request may change, for the same reason. This is Kafka's limit on records.
 pub const CONFIGS_PER_REQUEST: usize = 10_000;

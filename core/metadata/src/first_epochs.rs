@@ -1,5 +1,5 @@
 //! The leader epochs at which partitions start. A running consumer identifies its position by topic
-//! name, offset and leader epoch. A topic therefore starts above all epochs of the deleted topics:
+//! name, offset and leader epoch. A topic therefore starts above all epochs of its predecessors:
 //! the consumer then detects a truncation (KIP-320), and reads a recreated topic from its start.
 //!
 //! Kafka has no record for this. Each entry is therefore a config of a topic whose name no real
@@ -11,8 +11,9 @@ use ottla_protocol::messages::{ConfigRecord, MetadataRecord};
 
 use crate::{Image, Resource, resource_type};
 
-/// One entry serves all names, so that deleted topics do not accumulate.
-const UNUSED: &str = "epochs/unused";
+/// Names share this many entries, so that deleted topics do not accumulate. A single entry would
+/// affect every topic, and some tools commit offsets with the constant leader epoch 0.
+const NAME_BUCKETS: u32 = 1 << 14;
 const KEY: &str = "leader.epoch";
 
 /// The leader epoch at which the first `partitions` partitions of a topic have started. The others
@@ -33,16 +34,16 @@ impl FirstEpoch {
     }
 
     /// The record that sets [`Image::unused_leader_epoch`].
-    pub fn unused_record(epoch: LeaderEpoch) -> MetadataRecord<'static> {
-        record(UNUSED.to_owned(), Some(epoch.0.to_string()))
+    pub fn unused_record(name: &str, epoch: LeaderEpoch) -> MetadataRecord<'static> {
+        record(bucket_name(name), Some(epoch.0.to_string()))
     }
 }
 
 impl Image {
-    /// The lowest leader epoch above those of all deleted topics.
-    pub fn unused_leader_epoch(&self) -> LeaderEpoch {
-        let stored = self.epoch_entry(UNUSED).and_then(|it| it.parse().ok());
-        LeaderEpoch(stored.unwrap_or(0))
+    /// A leader epoch above those of all deleted topics with this name.
+    pub fn unused_leader_epoch(&self, name: &str) -> LeaderEpoch {
+        let stored = self.epoch_entry(&bucket_name(name));
+        LeaderEpoch(stored.and_then(|it| it.parse().ok()).unwrap_or(0))
     }
 
     /// A topic's entry, unless all its partitions have started at 0.
@@ -63,6 +64,15 @@ impl Image {
     fn epoch_entry(&self, name: &str) -> Option<&String> {
         self.config(&Resource::topic(name))?.get(KEY)
     }
+}
+
+/// The hash is stored, so it must never change. It is Java's `String.hashCode`.
+fn bucket_name(name: &str) -> String {
+    let step = |hash: u32, byte: u8| hash.wrapping_mul(31).wrapping_add(byte.into());
+    format!(
+        "unused-epochs/{}",
+        name.bytes().fold(0, step) % NAME_BUCKETS
+    )
 }
 
 fn entry_name(topic: Uuid) -> String {

@@ -379,8 +379,8 @@ fn topics_are_deleted_by_name_or_by_id() {
     );
     assert_eq!(
         world.log.batches,
-        [4],
-        "three removals and the unused leader epoch are one batch"
+        [6],
+        "three removals and their unused leader epochs are one batch"
     );
     assert_eq!(world.image().topic_count(), 0);
     assert!(world.image().config(&Resource::topic("c")).is_none());
@@ -488,6 +488,8 @@ fn recreated_topic_starts_above_every_leader_epoch_of_its_predecessor() {
         });
         assert_eq!(first_epochs(&world, id), [(first, first); 2]);
     }
+    let other = world.topic("other", &[&[1]]);
+    assert_eq!(first_epochs(&world, other), [(0, 0)]);
 }
 
 #[test]

@@ -187,9 +187,10 @@ impl Shard {
             return fx.note(Level::Error, text);
         };
         let image = self.metadata.image_or_empty();
+        let (node, dirs) = (self.metadata.node(), &self.dirs);
         if let Some(other) = self
             .opener
-            .resolve_spelling(&name, &image, &self.partitions)
+            .resolve_spelling(&name, &image, node, &self.partitions)
         {
             let text = format!(
                 "{name} is not served: the file system ignores case, and {other} has that \
@@ -197,7 +198,6 @@ impl Shard {
             );
             fx.note(Level::Error, text);
         }
-        let (node, dirs) = (self.metadata.node(), &self.dirs);
         let assigned = assigned_dir(metadata, node).and_then(|id| dirs.index_of_id(id));
         self.opener
             .set_duplicates_aside(now, &name, assigned, dirs, &mut self.operations, fx);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::{CollectBTree, Emit, Level};
+use ottla_machine::{CollectBTree, Emit, Level, Offset};
 
 use crate::group::turn::Turn;
 
@@ -21,8 +21,8 @@ enum Excess {
 /// One coordinator's groups with overdue offsets.
 #[derive(Clone, Debug)]
 pub(in crate::group) struct AbsentGroups {
-    /// The groups that the current scan has spared, each with the wall time since which it is absent.
-    spared: BTreeMap<Arc<str>, i64>,
+    /// The groups that the current scan has spared, each with the offset of its latest record.
+    spared: BTreeMap<Arc<str>, Offset>,
     excess: Excess,
 }
 
@@ -42,8 +42,13 @@ impl AbsentGroups {
         self.excess = Excess::All;
     }
 
-    /// Decides whether a group keeps an offset that has been unused since this wall time.
-    pub(super) fn spares<E>(&mut self, turn: &Turn<'_, E>, group: &Arc<str>, since: i64) -> bool {
+    /// Decides whether a group keeps an overdue offset. Its latest record is at `changed`.
+    pub(super) fn spares<E>(
+        &mut self,
+        turn: &Turn<'_, E>,
+        group: &Arc<str>,
+        changed: Offset,
+    ) -> bool {
         let is_excess = match &self.excess {
             Excess::Groups(groups) => groups.contains(group),
             Excess::All => true,
@@ -51,8 +56,7 @@ impl AbsentGroups {
         if is_excess || turn.view.settings.offsets_retention_absent_groups == 0 {
             return false;
         }
-        let latest = self.spared.entry(Arc::clone(group)).or_insert(since);
-        *latest = since.max(*latest);
+        self.spared.insert(Arc::clone(group), changed);
         true
     }
 
@@ -60,15 +64,15 @@ impl AbsentGroups {
     pub(super) fn on_scan_ended<E: Emit>(&mut self, turn: &mut Turn<'_, E>) {
         let limit = turn.view.settings.offsets_retention_absent_groups;
         let spared = std::mem::take(&mut self.spared).into_iter();
-        let mut oldest: Vec<_> = spared.map(|(group, since)| (since, group)).collect();
+        let mut oldest: Vec<_> = spared.map(|(group, changed)| (changed, group)).collect();
         oldest.sort_unstable();
         oldest.truncate(oldest.len().saturating_sub(limit));
         if let Some((_, first)) = oldest.first() {
             let text = format!(
                 "more than {limit} groups of one coordinator have been absent for \
                  offsets.retention.minutes: the next check deletes the offsets of the oldest {}, \
-                 starting with group {first:?}. Delete unused groups, or raise \
-                 offsets.retention.absent.groups",
+                 starting with group {first:?}. To keep more groups, raise \
+                 offsets.retention.absent.groups and restart the node",
                 oldest.len()
             );
             turn.fx.note(Level::Warn, text);

@@ -243,7 +243,8 @@ impl GroupExpiry<'_> {
         }
         let retention_ms = turn.view.settings.offsets_retention_ms;
         plant!(turn.fx, "offsets-expire-early" => let retention_ms = retention_ms / 4);
-        turn.now.age_ms(since) >= retention_ms && !absent.spares(turn, self.group, since)
+        turn.now.age_ms(since) >= retention_ms
+            && !absent.spares(turn, self.group, self.stored.changed)
     }
 }
 

@@ -4,7 +4,7 @@
 use std::ops::Bound;
 
 use ottla_log::files::aside_name;
-use ottla_machine::{DiskOp, Emit, Fault, Level, Name, Now};
+use ottla_machine::{DiskOp, Emit, Fault, Level, Name, NodeId, Now};
 use ottla_metadata::Image;
 
 use super::Opener;
@@ -46,11 +46,12 @@ impl Opener {
     }
 
     /// Prepares the name of a new replica whose directory may exist in another spelling. Returns
-    /// that spelling if it belongs to an existing topic, for which the replica has to wait.
+    /// that spelling if it belongs to another replica, for which the replica has to wait.
     pub fn resolve_spelling(
         &mut self,
         name: &Name,
         image: &Image,
+        node: NodeId,
         partitions: &Partitions,
     ) -> Option<Name> {
         if let Some(owner) = self.owner_of(name).map(|slot| &partitions[slot]) {
@@ -58,8 +59,12 @@ impl Opener {
             return is_other.then(|| owner.dir_name.clone());
         }
         let other = self.found_spelling(name)?.clone();
-        let (topic, _) = other.as_str().rsplit_once('-')?;
-        if image.topic_named(topic).is_some() {
+        let (topic, index) = other.as_str().rsplit_once('-')?;
+        let index: usize = index.parse().ok()?;
+        let partition = image
+            .topic_named(topic)
+            .and_then(|it| it.partitions.get(index));
+        if partition.is_some_and(|it| it.replicas.contains(&node)) {
             return Some(other);
         }
         // The directory check will find another topic's id, and set the directory aside.
