@@ -22,13 +22,14 @@ use ottla_protocol::messages::{
 use crate::config_proposal::Proposal;
 use crate::draft::Draft;
 use crate::features::ELR_VERSION;
+use crate::replication_defaults::MIN_ISR;
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
 use crate::{
-    ApiError, ConfigAlteration, ConfigChange, durability, limits, standby, state_topics, tiering,
+    ApiError, ConfigAlteration, ConfigChange, choices, durability, limits, standby, state_topics,
+    tiering,
 };
 
-const MIN_ISR: &str = "min.insync.replicas";
 const COMPACTION_LAG: &str = ".compaction.lag.ms";
 const PER_IP: &str = "max.connections.per.ip";
 
@@ -108,15 +109,27 @@ fn alter(
         durability::record_switch(draft, &resource.name, &values);
         tiering::record_change(draft, &resource.name, &old, &new);
     }
+    record_choice(draft, ctx, resource, &changed);
     let writes_unchanged = scope == Scope::Broker;
     changed.retain(|(name, value)| writes_unchanged || before.get(*name) != value.as_ref());
     let changed = changed.into_iter();
-    write(
-        draft,
-        resource,
-        changed.map(|(name, value)| (name.as_str(), value)),
-    );
+    let changed = changed.map(|(name, value)| (name.as_str(), value));
+    write(draft, resource, changed);
     Ok(())
+}
+
+/// Keeps defaults and the controller's file from replacing a cluster-wide `min.insync.replicas`.
+fn record_choice(
+    draft: &mut Draft,
+    ctx: &DecisionContext<'_>,
+    resource: &Resource,
+    changed: &[(&String, Option<String>)],
+) {
+    let sets_min_isr =
+        |(name, value): &(&String, Option<String>)| *name == MIN_ISR && value.is_some();
+    if *resource == Resource::cluster() && changed.iter().any(sets_min_isr) {
+        choices::override_min_isr(draft, ctx.view.statics.explicit(MIN_ISR));
+    }
 }
 
 /// Writes validated and normalized values; `None` deletes a config.

@@ -25,7 +25,7 @@ use crate::election::{ElectionRules, change};
 use crate::membership::{is_online, registered, rules};
 use crate::soft::ControllerSoftState;
 use crate::view::DecisionContext;
-use crate::{ApiError, IsrChange, IsrState, follower_proposals, internal_topics};
+use crate::{ApiError, IsrChange, IsrState, follower_proposals};
 
 /// Returns the result for each partition.
 pub(crate) fn decide(
@@ -96,13 +96,11 @@ fn alter(
         // but the ISR then belongs to the new leader.
         let has_new_leader =
             ![broker.0, PartitionChangeRecord::default().leader].contains(&record.leader);
-        let (name, before) = (Arc::clone(&topic.name), Arc::clone(partition));
         draft.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
             topic_id: topic.id,
             partition_id: requested.index,
             ..record
         }));
-        internal_topics::raise_min_isr(draft, ctx, &name, &before);
         if has_new_leader {
             return Err(ErrorCode::NewLeaderElected);
         }

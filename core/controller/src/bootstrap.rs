@@ -18,6 +18,7 @@ use ottla_protocol::messages::{
 use crate::ApiError;
 use crate::draft::Draft;
 use crate::features::{ELR_VERSION, unreadable};
+use crate::replication_defaults::initial_min_isr;
 use crate::view::DecisionContext;
 
 /// Returns whether the cluster is new.
@@ -82,7 +83,7 @@ fn begin(draft: &mut Draft, ctx: &DecisionContext<'_>, first: Vec<MetadataRecord
             resource_type: resource_type::BROKER,
             resource_name: "".into(),
             name: "min.insync.replicas".into(),
-            value: ctx.view.statics.text("min.insync.replicas").map(Into::into),
+            value: Some(initial_min_isr(&ctx.view.statics).into()),
         }));
     }
     if atomic {

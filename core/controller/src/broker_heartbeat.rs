@@ -9,7 +9,7 @@ use crate::draft::Draft;
 use crate::membership::{fence, hand_over, leave, registered, unfence};
 use crate::soft::ControllerSoftState;
 use crate::view::{Deadlines, DecisionContext};
-use crate::{ApiError, Heartbeat, HeartbeatReply};
+use crate::{ApiError, Heartbeat, HeartbeatReply, growth};
 
 /// Returns the broker's state after the heartbeat.
 pub(crate) fn decide(
@@ -31,6 +31,7 @@ pub(crate) fn decide(
         // A broker in controlled shutdown must register again to be unfenced.
         if caught_up && wants_unfence && !broker.in_controlled_shutdown {
             unfence(draft, ctx, &broker);
+            growth::begin(draft.image(), ctx, timers);
         }
     } else if heartbeat.want_shutdown {
         should_shut_down = shut_down(draft, soft, ctx, &broker);

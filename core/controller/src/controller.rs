@@ -4,7 +4,8 @@ use std::convert::Infallible;
 
 use bytes::Bytes;
 use ottla_machine::{
-    Cause, Decision, Emit, Entry, LeaderEpoch, NoJob, Now, Offset, Release, Replicated, Timers,
+    Cause, Decision, Emit, Entry, LeaderEpoch, NoJob, Now, Offset, Release, Replicated, Ticket,
+    Timers,
 };
 use ottla_metadata::levels::METADATA_VERSION;
 use ottla_metadata::{Image, ImageBuilder, ReplayError};
@@ -18,8 +19,8 @@ use crate::view::{ControllerView, Deadlines, DecisionContext, Timer};
 use crate::{
     ElectionType, Request, Response, allocate_producer_ids, alter_configs, alter_partition,
     alter_partition_reassignments, assign_replicas_to_dirs, balance, bootstrap, broker_heartbeat,
-    create_partitions, create_topics, delete_topics, elect_leaders, fail_directories, limits,
-    register_broker, register_controller, security, unregister_broker, update_features,
+    create_partitions, create_topics, delete_topics, elect_leaders, fail_directories, growth,
+    limits, register_broker, register_controller, security, unregister_broker, update_features,
 };
 
 /// The controller's hard state: the metadata up to the end of the log.
@@ -144,6 +145,36 @@ impl Controller {
         }
     }
 
+    fn on_timer(
+        &self,
+        draft: &mut Draft,
+        soft: &mut ControllerSoftState,
+        ctx: &DecisionContext<'_>,
+        timer: Timer,
+        decision: &mut Decision<Controller>,
+    ) {
+        let timers = &mut decision.timers;
+        match (timer, self.is_ready()) {
+            (Timer::Session(node), true) => broker_heartbeat::expire(draft, soft, ctx, node),
+            (Timer::Elect(election), true) => balance::decide(draft, soft, ctx, election, timers),
+            (Timer::Session(_) | Timer::Elect(_), false) => {}
+            (Timer::TokenExpiry, true) => security::tokens::remove_expired(draft, ctx, timers),
+            (Timer::TokenExpiry, false) => timers.push(security::tokens::next_removal(ctx)),
+            (Timer::Growth, true) => growth::decide(draft, ctx, timers),
+            (Timer::Growth, false) => {
+                let retry = ctx.now.mono.after_ms(limits::STALLED_GROWTH_MS);
+                timers.push((Timer::Growth, Some(retry)));
+            }
+            (Timer::Forming, _) => {
+                if let Some((ticket, request)) = soft.forming.release(timers) {
+                    let response = self.handle(draft, soft, ctx, request, timers);
+                    let reply = (ticket, response, Release::WithRecords);
+                    decision.replies.push(reply);
+                }
+            }
+        }
+    }
+
     /// Handles an admin request. With `validate_only`, it runs on a draft that is then discarded.
     fn handle_admin(
         &self,
@@ -237,6 +268,7 @@ impl Replicated for Controller {
             sessions,
             heartbeats: Default::default(),
             demotions: Default::default(),
+            forming: Default::default(),
             least_producer_id: allocate_producer_ids::least_id(self.image(), now),
             balances_leaders: false,
         };
@@ -244,7 +276,12 @@ impl Replicated for Controller {
             balance::begin(&mut soft, &DecisionContext { now, view }, &mut deadlines);
         }
         security::tokens::begin(self.image(), &DecisionContext { now, view }, &mut deadlines);
+        growth::begin(self.image(), &DecisionContext { now, view }, &mut deadlines);
         (soft, deadlines)
+    }
+
+    fn waiting(soft: &ControllerSoftState) -> Vec<Ticket> {
+        soft.forming.tickets()
     }
 
     fn decide(
@@ -264,28 +301,16 @@ impl Replicated for Controller {
             _ => limits::BATCH_BYTES.of(view.switch),
         };
         match cause {
+            Cause::Request(ticket, request) if soft.forming.delays(&ctx, &request) => {
+                soft.forming.hold(ticket, request, &mut decision.timers);
+            }
             Cause::Request(ticket, request) => {
                 let response = self.handle(&mut draft, soft, &ctx, request, &mut decision.timers);
                 decision
                     .replies
                     .push((ticket, response, Release::WithRecords));
             }
-            Cause::Expired(Timer::Session(node)) => {
-                if self.is_ready() {
-                    broker_heartbeat::expire(&mut draft, soft, &ctx, node);
-                }
-            }
-            Cause::Expired(Timer::Elect(election)) => {
-                if self.is_ready() {
-                    balance::decide(&mut draft, soft, &ctx, election, &mut decision.timers);
-                }
-            }
-            Cause::Expired(Timer::TokenExpiry) if self.is_ready() => {
-                security::tokens::remove_expired(&mut draft, &ctx, &mut decision.timers);
-            }
-            Cause::Expired(Timer::TokenExpiry) => {
-                decision.timers.push(security::tokens::next_removal(&ctx));
-            }
+            Cause::Expired(timer) => self.on_timer(&mut draft, soft, &ctx, timer, &mut decision),
             Cause::Returned(never) => match never {},
             Cause::Computed(never) => match never {},
             Cause::ViewChanged => {}

@@ -10,8 +10,10 @@ use ottla_metadata::Topic;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::MetadataRecord;
 
+use crate::choices::{self, Origin};
 use crate::draft::Draft;
 use crate::placement::{new_partition, spread, validate_assignments};
+use crate::replication_defaults::automatic_factor;
 use crate::soft::ControllerSoftState;
 use crate::topic_name::is_internal;
 use crate::view::DecisionContext;
@@ -72,7 +74,14 @@ fn add(
     let first = topic.partitions.len() as i32;
     let factor = topic.partitions.first().map_or(1, |it| it.replicas.len());
     let placed = match &requested.assignments {
-        None => spread(draft.image(), &topic.partitions, more, factor as i16, rng)?,
+        None => {
+            // The older partitions of an automatic topic may still be waiting for their replicas.
+            let factor = match choices::origin(draft.image(), topic.id) {
+                Some(Origin::Automatic) => automatic_factor(draft.image()),
+                Some(Origin::Chosen) | None => factor,
+            };
+            spread(draft.image(), &topic.partitions, more, factor as i16, rng)?
+        }
         Some(given) if given.len() != more => {
             let why = format!(
                 "Attempted to add {more} additional partition(s), but only {} assignment(s) were specified.",

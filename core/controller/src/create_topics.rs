@@ -2,12 +2,15 @@
 //! written in one batch. The response is sent once it is committed.
 //!
 //! A topic's records are its `TopicRecord`, its configs and its partitions, in that order. As in
-//! Kafka, a `ClearElr` follows the configs if they include `min.insync.replicas`.
+//! Kafka, a `ClearElr` follows the configs if they include `min.insync.replicas`. A topic with
+//! fewer than three replicas ends with the [origin](crate::choices) of its replication factor.
 
 use std::collections::BTreeMap;
 
 use ottla_machine::{LeaderEpoch, NodeId, Rng, age};
-use ottla_metadata::config::{BadConfig, Layers, TieringConfig, check_topic, given};
+use ottla_metadata::config::{
+    BadConfig, DEFAULT_REPLICAS, Layers, TieringConfig, check_topic, given,
+};
 use ottla_metadata::{Image, resource_type};
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord, TopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
@@ -19,8 +22,8 @@ use crate::soft::ControllerSoftState;
 use crate::topic_name::{IGNORES_CASE, check_topic_name};
 use crate::view::DecisionContext;
 use crate::{
-    ApiError, CreatedTopic, NewTopic, durability, first_epochs, internal_topics, limits, standby,
-    state_topics, tiering,
+    ApiError, CreatedTopic, NewTopic, choices, durability, first_epochs, limits,
+    replication_defaults, standby, state_topics, tiering,
 };
 
 /// The name of the metadata log, whose directory is next to those of the topics.
@@ -34,7 +37,7 @@ pub(crate) fn decide(
     mut topics: Vec<NewTopic>,
 ) -> Vec<(String, Result<CreatedTopic, ApiError>)> {
     for topic in &mut topics {
-        internal_topics::choose_replication(draft.image(), ctx, topic);
+        replication_defaults::complete(draft.image(), ctx.view, topic);
         state_topics::complete(draft.image(), ctx, topic);
     }
     let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
@@ -121,6 +124,10 @@ fn create(
         age!(ctx.view.switch => record.partition_epoch = LeaderEpoch::AGED.0);
         draft.push(MetadataRecord::Partition(record));
     }
+    if (created.replication_factor as usize) < DEFAULT_REPLICAS {
+        let origin = replication_defaults::origin(&view.statics, topic);
+        choices::set_origin(draft, created.id, Some(origin));
+    }
     Ok(created)
 }
 
@@ -194,7 +201,8 @@ fn place(
         }
     };
     let factor = match topic.replication_factor {
-        -1 => i16::try_from(statics.integer("default.replication.factor")).unwrap_or(i16::MAX),
+        -1 => replication_defaults::configured_factor(statics, &topic.name)
+            .unwrap_or_else(|| replication_defaults::automatic_factor(image) as i16),
         given if given > 0 => given,
         _ => {
             let why = "Replication factor must be larger than 0, or -1 to use the default value.";

@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
 use crate::view::DecisionContext;
-use crate::{ApiError, DeletedTopic, durability, first_epochs, state_topics, tiering};
+use crate::{ApiError, DeletedTopic, choices, durability, first_epochs, state_topics, tiering};
 
 /// Returns the result for each item of the request.
 pub(crate) fn decide(
@@ -40,6 +40,7 @@ pub(crate) fn decide(
                 tiering::record_deletion(draft, ctx, topic_id);
                 durability::forget(draft, topic_id);
                 first_epochs::record_deletion(draft, topic_id);
+                choices::set_origin(draft, topic_id, None);
                 let removed = RemoveTopicRecord { topic_id };
                 draft.push(MetadataRecord::RemoveTopic(removed));
                 results.push((Some(name), topic_id, Ok(())));

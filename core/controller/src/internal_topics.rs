@@ -1,17 +1,11 @@
-//! The topics that hold coordinator state: how they are created, and how they gain replicas.
-//!
-//! Unless the operator sets a replication factor, an internal topic has one replica per broker, up
-//! to three. No node knows how many brokers will come, so the topic starts on the registered ones
-//! and the controller extends it when the second and the third register.
+//! The topics that hold coordinator state, and the broker settings that they are created from.
 
-use ottla_machine::NodeId;
-use ottla_metadata::config::{INTERNAL_TOPIC_REPLICAS, StaticConfig};
-use ottla_metadata::{Image, Partition, Resource};
+use ottla_metadata::config::{DEFAULT_REPLICAS, StaticConfig};
 
-use crate::draft::Draft;
-use crate::reassignment::{Assignment, without};
-use crate::view::DecisionContext;
-use crate::{ApiError, NewTopic, Reassignment, alter_configs, alter_partition_reassignments};
+use crate::NewTopic;
+
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(crate) const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -37,9 +31,9 @@ enum Value {
 }
 
 const CONSUMER_OFFSETS: InternalTopic = InternalTopic {
-    name: "__consumer_offsets",
+    name: OFFSETS_TOPIC,
     partitions: "offsets.topic.num.partitions",
-    replication_factor: "offsets.topic.replication.factor",
+    replication_factor: OFFSETS_REPLICAS,
     min_isr: None,
     configs: &[
         ("compression.type", Value::Fixed("producer")),
@@ -96,11 +90,11 @@ const TOPICS: [InternalTopic; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_G
 /// The request that creates an internal topic, or `None` if `name` is not one. Pass settings that
 /// are scaled with [`StaticConfig::for_cluster_size`].
 pub fn internal_topic(name: &str, statics: &StaticConfig) -> Option<NewTopic> {
-    let topic = TOPICS.into_iter().find(|topic| topic.name == name)?;
-    let replicas = topic.replicas(statics);
+    let topic = find(name)?;
+    let replicas = i16::try_from(statics.integer(topic.replication_factor)).unwrap_or(i16::MAX);
     // A broker's metadata may lag, so in a small cluster the controller counts the brokers.
     let automatic = statics.explicit(topic.replication_factor).is_none()
-        && usize::try_from(replicas).is_ok_and(|it| it < INTERNAL_TOPIC_REPLICAS);
+        && usize::try_from(replicas).is_ok_and(|it| it < DEFAULT_REPLICAS);
     let configs = topic.configs.iter().map(|(key, value)| {
         let value = match value {
             Value::Fixed(text) => (*text).to_owned(),
@@ -117,99 +111,16 @@ pub fn internal_topic(name: &str, statics: &StaticConfig) -> Option<NewTopic> {
     })
 }
 
-impl InternalTopic {
-    fn replicas(&self, statics: &StaticConfig) -> i16 {
-        i16::try_from(statics.integer(self.replication_factor)).unwrap_or(i16::MAX)
-    }
+/// The setting for the replication factor of an internal topic.
+pub(crate) fn factor_setting(name: &str) -> Option<&'static str> {
+    Some(find(name)?.replication_factor)
 }
 
-/// Chooses the replication factor of an internal topic whose request leaves it to the controller.
-pub(crate) fn choose_replication(image: &Image, ctx: &DecisionContext<'_>, request: &mut NewTopic) {
-    let Some(topic) = TOPICS.into_iter().find(|it| it.name == request.name) else {
-        return;
-    };
-    if !request.assignments.is_empty() {
-        return;
-    }
-    if request.replication_factor != AUTOMATIC {
-        return;
-    }
-    let statics = ctx.view.statics.for_cluster_size(image.brokers().count());
-    request.replication_factor = topic.replicas(&statics);
-    if let Some(setting) = topic.min_isr {
-        // The broker derived a minimum ISR of 1 from its own, possibly lower, broker count.
-        let is_minimal =
-            |it: &&mut (String, Option<String>)| it.0 == MIN_ISR && it.1.as_deref() == Some("1");
-        if let Some((_, value)) = request.configs.iter_mut().find(is_minimal) {
-            *value = Some(statics.integer(setting).to_string());
-        }
-    }
+/// The setting for the `min.insync.replicas` of an internal topic, if it has one.
+pub(crate) fn min_isr_setting(name: &str) -> Option<&'static str> {
+    find(name)?.min_isr
 }
 
-/// Adds a newly registered broker to the internal partitions that had too few brokers to choose
-/// from. A partition that is missing from an older broker was limited on purpose and is left alone.
-pub(crate) fn extend_to(
-    draft: &mut Draft,
-    ctx: &DecisionContext<'_>,
-    new: NodeId,
-) -> Result<(), ApiError> {
-    let image = draft.image();
-    let older = image.brokers().map(|broker| broker.id);
-    let older: Vec<NodeId> = older.filter(|id| *id != new).collect();
-    let automatic = TOPICS
-        .into_iter()
-        .filter(|it| ctx.view.statics.explicit(it.replication_factor).is_none());
-    let mut reassignments = Vec::new();
-    for topic in automatic.filter_map(|it| image.topic_named(it.name)) {
-        for (index, partition) in (0..).zip(&topic.partitions) {
-            let mut target = without(&partition.replicas, &partition.removing);
-            let is_limited = target.len() < INTERNAL_TOPIC_REPLICAS
-                && target.len() == older.len()
-                && older.iter().all(|id| target.contains(id));
-            if is_limited {
-                // Gives the new broker its share of the preferred leaders.
-                let leads = index as usize % (target.len() + 1) == target.len();
-                target.insert(if leads { 0 } else { target.len() }, new);
-                reassignments.push(Reassignment {
-                    topic: topic.name.to_string(),
-                    index,
-                    replicas: Some(target.iter().map(|id| id.0).collect()),
-                });
-            }
-        }
-    }
-    let results = alter_partition_reassignments::decide(draft, ctx, &reassignments, true);
-    results.into_iter().collect()
-}
-
-/// Raises the minimum ISR of an internal topic when its last partition has reached three replicas.
-/// Raising it earlier would block its coordinators until the new replicas catch up.
-/// `before` is a partition of `topic` as it was before the latest ISR change.
-pub(crate) fn raise_min_isr(
-    draft: &mut Draft,
-    ctx: &DecisionContext<'_>,
-    name: &str,
-    before: &Partition,
-) {
-    let was_growing = !before.adding.is_empty()
-        && before.replicas.len() - before.adding.len() < INTERNAL_TOPIC_REPLICAS;
-    let internal = TOPICS.iter().find(|it| it.name == name);
-    let (Some(setting), true) = (internal.and_then(|it| it.min_isr), was_growing) else {
-        return;
-    };
-    let image = draft.image();
-    let has_grown = image.topic_named(name).is_some_and(|topic| {
-        let mut partitions = topic.partitions.iter();
-        partitions.all(|it| {
-            it.replicas.len() >= INTERNAL_TOPIC_REPLICAS && !Assignment::of(it).is_reassigning()
-        })
-    });
-    let statics = ctx.view.statics.for_cluster_size(INTERNAL_TOPIC_REPLICAS);
-    let min_isr = statics.integer(setting);
-    let layers = image.layers(Some(name), ctx.view.node, &statics);
-    if !has_grown || layers.integer(MIN_ISR) >= min_isr {
-        return;
-    }
-    let value = Some(min_isr.to_string());
-    alter_configs::write(draft, &Resource::topic(name), [(MIN_ISR, value)]);
+fn find(name: &str) -> Option<InternalTopic> {
+    TOPICS.into_iter().find(|topic| topic.name == name)
 }

@@ -40,6 +40,7 @@ mod balance;
 mod bootstrap;
 mod broker_heartbeat;
 mod check;
+mod choices;
 mod config_proposal;
 mod controller;
 mod create_partitions;
@@ -54,6 +55,8 @@ mod fail_directories;
 mod features;
 mod first_epochs;
 mod follower_proposals;
+mod forming;
+mod growth;
 mod internal_topics;
 pub mod limits;
 mod membership;
@@ -62,6 +65,7 @@ mod placement;
 mod reassignment;
 mod register_broker;
 mod register_controller;
+mod replication_defaults;
 mod security;
 mod security_messages;
 mod sessions;
@@ -88,6 +92,7 @@ pub use messages::{
     IsrChange, IsrState, NewPartitions, NewTopic, QuorumMembers, Reassignment, Registration,
     Request, Response, refusal,
 };
+pub use replication_defaults::is_one_disk_chosen;
 pub use security_messages::{
     CreatedToken, NewToken, QuotaAlteration, QuotaValue, SaltedPassword, ScramAlteration,
     SecurityRequest, TokenChange,

@@ -75,3 +75,20 @@ pub const REMOTE_DELETION_MS: i64 = 86_400_000;
 
 /// The most old deletions of tiered topics that one request removes.
 pub const FORGOTTEN_DELETIONS: usize = 1000;
+
+/// Partitions that are copied at a time when a cluster grows. Each adds up to 1 MiB to the replica
+/// fetches for which `acks=all` writes wait.
+pub const GROWING_PARTITIONS: usize = 16;
+
+/// How often the controller looks for finished copies, to start the next ones.
+pub const GROWTH_ROUND_MS: i64 = 100;
+
+/// How often it checks again while nothing can be copied, as when a new broker is down.
+pub const STALLED_GROWTH_MS: i64 = 5_000;
+
+/// How long a new cluster waits for its next broker before it creates topics with fewer replicas.
+/// It is well below the timeouts of admin clients.
+pub const FORMING_MS: i64 = 5_000;
+
+/// CreateTopics requests that wait meanwhile. Further ones get the brokers that exist.
+pub const HELD_CREATIONS: usize = 1_000;

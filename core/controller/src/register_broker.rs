@@ -16,7 +16,7 @@ use crate::features::unsupported;
 use crate::membership::{assign_to_missing_dir, fence, leave, leave_topics};
 use crate::soft::ControllerSoftState;
 use crate::view::{Deadlines, DecisionContext};
-use crate::{ApiError, Registration, durability, internal_topics, standby, tiering};
+use crate::{ApiError, Registration, durability, growth, standby, tiering};
 
 /// The broker's epoch.
 pub(crate) fn decide(
@@ -55,7 +55,8 @@ pub(crate) fn decide(
     };
     draft.push(MetadataRecord::RegisterBroker(registered.record()));
     if is_new {
-        internal_topics::extend_to(draft, ctx, broker.id)?;
+        growth::adopt_state_topics(draft, ctx, broker.id);
+        soft.forming.on_new_broker(draft.image(), ctx, timers);
     }
     soft.sessions.forget(broker.id);
     soft.sessions.touch(broker.id, ctx, timers);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ottla_machine::{NodeId, Rng, Time};
 
 use crate::demotions::Demotions;
+use crate::forming::Forming;
 use crate::sessions::BrokerSessions;
 
 /// A leader term's state that is not in the log.
@@ -15,6 +16,7 @@ pub struct ControllerSoftState {
     /// When each broker's last heartbeat arrived.
     pub(crate) heartbeats: BTreeMap<NodeId, Time>,
     pub(crate) demotions: Demotions,
+    pub(crate) forming: Forming,
     /// No producer id below this one is leased; see `allocate_producer_ids`.
     pub(crate) least_producer_id: i64,
     /// Whether the periodic leader elections have started.

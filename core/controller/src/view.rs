@@ -32,6 +32,10 @@ pub enum Timer {
     Elect(ElectionType),
     /// The next removal of expired delegation tokens.
     TokenExpiry,
+    /// The next round of adding replicas to topics that were created in a smaller cluster.
+    Growth,
+    /// The requests that wait for the brokers of a new cluster are due.
+    Forming,
 }
 
 /// Deadlines to set or cancel.

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ottla_metadata::config::{
-    INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, Scope, StaticConfig, broker_key, nearest, removed,
+    DEFAULT_REPLICAS, REBALANCE_DELAY, Scope, StaticConfig, broker_key, nearest, removed,
 };
 
 use crate::address::Address;
@@ -207,7 +207,7 @@ impl Configuration {
     /// brokers, as in Kafka, so no commit is ever acknowledged by a single early broker. In any
     /// other cluster, they start with the brokers that exist and the controller adds replicas.
     fn require_replicated_internal_topics(&mut self) {
-        if self.quorum.controller_count() < INTERNAL_TOPIC_REPLICAS {
+        if self.quorum.controller_count() < DEFAULT_REPLICAS {
             return;
         }
         for key in [
@@ -216,7 +216,7 @@ impl Configuration {
             "transaction.state.log.replication.factor",
         ] {
             if self.statics.explicit(key).is_none() {
-                let set = self.statics.set(key, &INTERNAL_TOPIC_REPLICAS.to_string());
+                let set = self.statics.set(key, &DEFAULT_REPLICAS.to_string());
                 assert!(set.is_ok(), "the default of {key} is invalid: {set:?}");
             }
         }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use ottla_metadata::config::{Definition, Scope, StaticConfig, definitions, topic_synonyms};
+use ottla_metadata::config::{
+    DEFAULT_MIN_ISR, Definition, Scope, StaticConfig, definitions, topic_synonyms,
+};
 use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Settings, Source};
 use ottla_server::metrics_help::HELP;
@@ -82,6 +84,8 @@ fn broker_default(name: &str, defaults: &StaticConfig) -> String {
     match (default_with(1), default_with(3)) {
         // The default depends on the machine.
         _ if matches!(name, "num.io.threads" | "num.network.threads") => String::new(),
+        // The controller stores it in the metadata.
+        _ if name == "min.insync.replicas" => format!("`{DEFAULT_MIN_ISR}`"),
         (single, cluster) if single == cluster => single,
         (single, cluster) => format!("{cluster} ({single} on a single node)"),
     }

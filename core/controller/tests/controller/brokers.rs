@@ -518,7 +518,7 @@ fn controller_registers_once_per_incarnation() {
 #[test]
 fn last_leader_whose_move_is_reported_after_its_old_disk_has_failed_leads_again() {
     const OLD: Uuid = Uuid([9; 16]);
-    let mut world = World::fresh(&[]);
+    let mut world = World::fresh(&[("min.insync.replicas", "1")]);
     let join = |world: &mut World, incarnation| {
         let mut request = registration(ONE, incarnation, -1);
         request.dirs = vec![DIR, OLD];
@@ -568,7 +568,7 @@ fn last_known_leader_is_not_elected_with_another_disk() {
         (&[EMPTY, OLD], NodeId(-1)),
     ];
     for (disks, leader) in cases {
-        let mut world = World::one_broker(&[]);
+        let mut world = World::one_broker(&[("min.insync.replicas", "1")]);
         let other = world.join(TWO, 2, -1);
         let id = world.topic("t", &[&[1, 2]]);
         let epoch = world.image().broker(ONE).unwrap().epoch;

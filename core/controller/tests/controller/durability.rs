@@ -96,7 +96,7 @@ fn switch_to_durable_does_not_concern_later_incarnations() {
     world.send(Request::DeleteTopics { topics });
     assert_eq!(
         world.image().configs().count(),
-        entries - 2 + 1,
+        entries - 3 + 1,
         "the deletion adds the unused leader epoch"
     );
 }

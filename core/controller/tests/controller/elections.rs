@@ -144,7 +144,7 @@ fn leaders_are_rebalanced_after_a_rolling_restart() {
 
 #[test]
 fn enabling_unclean_election_gives_an_offline_partition_a_leader() {
-    let mut world = World::one_broker(&[]);
+    let mut world = World::one_broker(&[("min.insync.replicas", "1")]);
     let two = world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[2, 1]]);
     let partition = world.partition(id, 0);
@@ -178,7 +178,7 @@ fn enabling_unclean_election_gives_an_offline_partition_a_leader() {
 
 #[test]
 fn leaderless_partition_keeps_its_elr_when_min_isr_changes() {
-    let mut world = World::one_broker(&[]);
+    let mut world = World::one_broker(&[("min.insync.replicas", "1")]);
     world.join(TWO, 2, -1);
     let id = world.topic("t", &[&[2]]);
     world.wait(10_000);

@@ -223,6 +223,8 @@ fn internal_topics_are_created_as_kafka_creates_them() {
     let settings = [
         ("offsets.topic.num.partitions", "2"),
         ("transaction.state.log.num.partitions", "2"),
+        ("min.insync.replicas", "1"),
+        ("transaction.state.log.min.isr", "1"),
     ];
     for (name, offsets) in [
         ("__consumer_offsets", 91..97),
@@ -236,9 +238,13 @@ fn internal_topics_are_created_as_kafka_creates_them() {
         let kafka_records = values.iter().filter(|(offset, _)| offsets.contains(offset));
         let kafka_records =
             kafka_records.map(|(_, value)| of_no_topic(MetadataRecord::decode(value).unwrap()));
-        let ours = world.written().into_iter().map(of_no_topic);
-        assert_eq!(ours.collect::<Vec<_>>(), kafka_records.collect::<Vec<_>>());
-        assert_eq!(world.log.batches, [offsets.count()]);
+        let mut ours: Vec<_> = world.written().into_iter().map(of_no_topic).collect();
+        let origin = ours.pop();
+        assert!(
+            matches!(origin, Some(MetadataRecord::Config(it)) if it.resource_name.starts_with("replication/"))
+        );
+        assert_eq!(ours, kafka_records.collect::<Vec<_>>());
+        assert_eq!(world.log.batches, [offsets.count() + 1]);
     }
 }
 

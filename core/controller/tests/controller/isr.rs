@@ -53,7 +53,7 @@ fn lagging_follower_leaves_and_rejoins_isr() {
 
 #[test]
 fn leader_resigns_only_to_the_rest_of_its_isr() {
-    let mut world = World::one_broker(&[]);
+    let mut world = World::one_broker(&[("min.insync.replicas", "1")]);
     let two = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
     let mut propose = |isr: &[(NodeId, i64)]| alter(&mut world, id, isr, &|_| {}).error;
@@ -76,7 +76,7 @@ fn lose_first_replica(world: &mut World, id: Uuid) {
 
 #[test]
 fn lost_last_leader_cannot_name_a_successor() {
-    let mut world = World::one_broker(&[]);
+    let mut world = World::one_broker(&[("min.insync.replicas", "1")]);
     let two = world.join(TWO, 1, -1);
     let id = world.topic("t", &[&[1, 2]]);
     assert_eq!(alter(&mut world, id, &[(ONE, -1)], &|_| {}).error, None);
@@ -215,7 +215,7 @@ fn proposal_that_cannot_become_valid_writes_no_record() {
 
 /// A partition on nodes 1 and 2. Only node 1 is in sync, and it is in controlled shutdown.
 fn alone_and_leaving() -> (World, Uuid, [i64; 2]) {
-    let mut world = World::one_broker(&[]);
+    let mut world = World::one_broker(&[("min.insync.replicas", "1")]);
     let two = world.join(TWO, 1, -1);
     let one = world.image().broker(ONE).map(|it| it.epoch).unwrap();
     let id = world.topic("t", &[&[1, 2]]);

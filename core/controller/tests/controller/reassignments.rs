@@ -10,7 +10,11 @@ use crate::world::{ONE, TWO, World, alive, code};
 const THREE: NodeId = NodeId(3);
 
 fn world() -> (World, Uuid) {
-    let mut world = World::one_broker(&[]);
+    world_with(&[])
+}
+
+fn world_with(settings: &[(&str, &str)]) -> (World, Uuid) {
+    let mut world = World::one_broker(settings);
     world.join(TWO, 2, -1);
     world.join(THREE, 3, -1);
     let id = world.topic("t", &[&[1, 2]]);
@@ -186,7 +190,7 @@ fn invalid_reassignments_are_rejected() {
 
 #[test]
 fn cancellation_is_rejected_if_only_adding_replicas_are_in_sync() {
-    let (mut world, id) = world();
+    let (mut world, id) = world_with(&[("min.insync.replicas", "1")]);
     reassign(&mut world, 0, Some(&[3, 1, 2])).unwrap();
     reassign(&mut world, 0, None).unwrap();
     // Node 1 is removed once node 3 is in sync, although node 2 lags.
@@ -241,6 +245,23 @@ fn unregistered_broker_is_no_longer_awaited() {
 }
 
 #[test]
+fn cancellation_keeps_the_replicas_that_min_isr_needs() {
+    let (mut world, id) = world();
+    world.join(NodeId(4), 4, -1);
+    reassign(&mut world, 0, Some(&[3, 4])).unwrap();
+    assert_eq!(in_sync(&mut world, id, &[ONE, THREE]), None);
+    let rejected = ErrorCode::InvalidReplicaAssignment;
+    assert_eq!(code(&reassign(&mut world, 0, None)), rejected);
+    // Broker 3 still has one of the two copies of each record.
+    beat(&mut world, THREE, true);
+    assert_eq!(world.partition(id, 0).elr, [THREE]);
+    assert_eq!(code(&reassign(&mut world, 0, None)), rejected);
+    assert_eq!(in_sync(&mut world, id, &[ONE, TWO]), None);
+    reassign(&mut world, 0, None).unwrap();
+    assert_eq!(world.partition(id, 0).replicas, [ONE, TWO]);
+}
+
+#[test]
 fn election_of_the_only_target_completes_a_reassignment() {
     let mut world = World::one_broker(&[("min.insync.replicas", "2")]);
     world.join(TWO, 2, -1);
@@ -267,6 +288,8 @@ fn removed_last_known_leader_is_not_elected_when_it_is_added_again() {
     for node in [TWO, ONE, THREE] {
         beat(&mut world, node, true);
     }
+    // After an unclean shutdown, broker 3 is not eligible, so a cancellation may remove it.
+    world.register(THREE, 6, -1).unwrap();
     assert_eq!(world.partition(id, 0).last_known_elr, [THREE]);
     reassign(&mut world, 0, None).unwrap();
     // The unclean restart empties the ELR.

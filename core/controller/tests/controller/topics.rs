@@ -62,10 +62,10 @@ fn topic_creation_writes_topic_config_and_partition_records() {
     };
     let id = world.create(vec![wanted])[0].1.clone().unwrap().id;
     let kinds: Vec<u16> = world.written().iter().map(|record| record.key()).collect();
-    assert_eq!(kinds, [2, 4, 4, 28, 3, 3]);
+    assert_eq!(kinds, [2, 4, 4, 28, 3, 3, 4]);
     assert_eq!(
         world.log.batches,
-        [6],
+        [7],
         "a decision is one batch or one transaction"
     );
     let partition = world.partition(id, 1);
@@ -226,7 +226,7 @@ fn topics_of_a_request_are_validated_independently() {
     );
     assert_eq!(
         world.log.batches,
-        [4],
+        [6],
         "a decision is one batch or one transaction"
     );
     let half = limits::PARTITIONS_PER_REQUEST as i32 / 2;
@@ -379,8 +379,8 @@ fn topics_are_deleted_by_name_or_by_id() {
     );
     assert_eq!(
         world.log.batches,
-        [6],
-        "three removals and their unused leader epochs are one batch"
+        [9],
+        "three removals, their origins and their unused leader epochs are one batch"
     );
     assert_eq!(world.image().topic_count(), 0);
     assert!(world.image().config(&Resource::topic("c")).is_none());
@@ -447,7 +447,7 @@ fn an_internal_topic_fits_one_batch() {
     world.clear_written();
     let topic = internal_topic("__consumer_offsets", &statics).unwrap();
     assert_eq!(create(&mut world, topic), (ErrorCode::None, Some((50, 1))));
-    assert_eq!(world.log.batches, [54]);
+    assert_eq!(world.log.batches, [55]);
     assert!(matches!(world.written()[0], MetadataRecord::Topic(_)));
 }
 
@@ -475,7 +475,8 @@ fn recreated_topic_starts_above_every_leader_epoch_of_its_predecessor() {
     for first in highest + 1..highest + 3 {
         let topics = vec![(None, id)];
         world.send(Request::DeleteTopics { topics });
-        assert_eq!(world.image().configs().count(), entries + 1);
+        // The unused leader epoch replaces the origin of the topic's replication factor.
+        assert_eq!(world.image().configs().count(), entries);
         id = world.topic("t", &[&[1]]);
         let topics = vec![ottla_controller::NewPartitions {
             name: "t".to_owned(),

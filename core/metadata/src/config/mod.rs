@@ -41,7 +41,9 @@ pub use ottla_formats::properties::{self, entries};
 pub use ottla_formats::state_topics;
 pub use overrides::{Override, overrides};
 pub use removed::{Removed, removed};
-pub use statics::{BadSetting, INTERNAL_TOPIC_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig};
+pub use statics::{
+    BadSetting, DEFAULT_MIN_ISR, DEFAULT_REPLICAS, REBALANCE_DELAY, SHIPPED, StaticConfig,
+};
 pub use synonyms::{Unit, broker_names, topic_synonyms};
 pub use tiering::{RestoreSource, STORE_ID, StoreId, TieringConfig};
 pub use topic::{TopicConfig, flush_on_ack, standby_source};

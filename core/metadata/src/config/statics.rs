@@ -18,14 +18,16 @@ use super::{BadValue, Scope, Unit, displayed, lookup, nearest};
 pub const SHIPPED: &[(&str, &str)] = &[
     (REBALANCE_DELAY, "0"),
     ("offsets.topic.replication.factor", "1"),
-    ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.replication.factor", "1"),
-    ("transaction.state.log.min.isr", "1"),
     ("transaction.state.log.replication.factor", "1"),
 ];
 
-/// The default replication factor of internal topics in a cluster with enough brokers.
-pub const INTERNAL_TOPIC_REPLICAS: usize = 3;
+/// The default replication factor in a cluster with enough brokers.
+pub const DEFAULT_REPLICAS: usize = 3;
+
+/// The `min.insync.replicas` that the controller gives a new cluster, or a new topic of an older
+/// one. The catalog keeps Kafka's 1, which still applies to the topics from before.
+pub const DEFAULT_MIN_ISR: i64 = 2;
 
 /// Kafka's sample files omit this setting, so a properties file gets Kafka's default of 3000.
 pub const REBALANCE_DELAY: &str = "group.initial.rebalance.delay.ms";
@@ -128,25 +130,22 @@ impl StaticConfig {
             .filter(|_| self.explicit.contains(name))
     }
 
-    /// These settings with the internal topics' defaults scaled to a cluster of `brokers`: one
-    /// replica per broker up to three, and a minimum ISR that tolerates one failure.
+    /// These settings with the default replication factors of a cluster of `brokers`: one replica
+    /// per broker, up to three.
     pub fn for_cluster_size(&self, brokers: usize) -> StaticConfig {
         let mut scaled = self.clone();
-        let replicas = brokers.clamp(1, INTERNAL_TOPIC_REPLICAS);
-        scaled.scale("offsets.topic.replication.factor", replicas);
-        for prefix in ["transaction.state.log", "share.coordinator.state.topic"] {
-            let factor = format!("{prefix}.replication.factor");
-            scaled.scale(&factor, replicas);
-            let min_isr = if scaled.integer(&factor) >= 3 { 2 } else { 1 };
-            scaled.scale(&format!("{prefix}.min.isr"), min_isr);
+        let replicas = brokers.clamp(1, DEFAULT_REPLICAS).to_string();
+        for name in [
+            "default.replication.factor",
+            "offsets.topic.replication.factor",
+            "share.coordinator.state.topic.replication.factor",
+            "transaction.state.log.replication.factor",
+        ] {
+            if !self.explicit.contains(name) && self.text(name) != Some(&replicas) {
+                scaled.set.insert(name.to_owned(), replicas.clone());
+            }
         }
         scaled
-    }
-
-    fn scale(&mut self, name: &str, value: usize) {
-        if !self.explicit.contains(name) {
-            self.set.insert(name.to_owned(), value.to_string());
-        }
     }
 
     /// The value that the operator or Ottla set, ignoring Kafka's default.

@@ -380,7 +380,7 @@ fn shipped_values_are_shown_as_configured() {
     assert_eq!(statics.integer("group.initial.rebalance.delay.ms"), 0);
     let shown = entry(
         &describe_broker(&Layers::of(&statics)),
-        "transaction.state.log.min.isr",
+        "transaction.state.log.replication.factor",
     );
     assert_eq!(shown.source, ConfigSource::StaticBroker);
     assert_eq!(shown.value.as_deref(), Some("1"));
@@ -456,27 +456,22 @@ fn documentation_states_the_effect_or_its_absence() {
 }
 
 #[test]
-fn internal_topic_defaults_scale_with_the_cluster_unless_set() {
+fn replication_factors_scale_with_the_cluster_unless_set() {
+    let names = [
+        "default.replication.factor",
+        "offsets.topic.replication.factor",
+        "share.coordinator.state.topic.replication.factor",
+        "transaction.state.log.replication.factor",
+    ];
     let scaled = |settings: &[(&str, &str)], brokers| {
         let statics = statics(settings).for_cluster_size(brokers);
-        [
-            "offsets.topic.replication.factor",
-            "transaction.state.log.replication.factor",
-            "transaction.state.log.min.isr",
-        ]
-        .map(|name| statics.integer(name))
+        names.map(|name| statics.integer(name))
     };
-    assert_eq!(scaled(&[], 1), [1, 1, 1]);
-    assert_eq!(scaled(&[], 2), [2, 2, 1]);
-    assert_eq!(scaled(&[], 5), [3, 3, 2]);
-    let replicas = "transaction.state.log.replication.factor";
-    assert_eq!(scaled(&[(replicas, "1")], 3), [3, 1, 1]);
-    assert_eq!(scaled(&[(replicas, "3")], 1), [1, 3, 2]);
-    let min_isr = "transaction.state.log.min.isr";
-    assert_eq!(scaled(&[(min_isr, "1")], 3), [3, 3, 1]);
-    let of_three = statics(&[]).for_cluster_size(3);
-    let share = |name| of_three.integer(&format!("share.coordinator.state.topic.{name}"));
-    assert_eq!(["replication.factor", "min.isr"].map(share), [3, 2]);
+    assert_eq!(scaled(&[], 1), [1; 4]);
+    assert_eq!(scaled(&[], 2), [2; 4]);
+    assert_eq!(scaled(&[], 5), [3; 4]);
+    assert_eq!(scaled(&[(names[0], "1")], 3), [1, 3, 3, 3]);
+    assert_eq!(scaled(&[(names[3], "3")], 1), [1, 1, 1, 3]);
 }
 
 #[test]

@@ -5,7 +5,9 @@
 //! and groups (32). Other types are rejected.
 //!
 //! A request that names [`CORRUPTION_REPORT`] for this broker also gets that entry, which is not a
-//! setting. No API of Kafka reports corrupt replicas, and Kafka ignores the name.
+//! setting. No API of Kafka reports corrupt replicas, and Kafka ignores the name. Likewise, a
+//! request that names [`ONE_DISK_CHOSEN`] for a topic gets that entry. Tools that copy all configs
+//! of a topic see neither.
 //!
 //! Needs DescribeConfigs on the topic or group, and otherwise on the cluster.
 //!
@@ -13,6 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_controller::is_one_disk_chosen;
 use ottla_machine::Now;
 use ottla_metadata::Resource;
 use ottla_metadata::config::{
@@ -47,6 +50,9 @@ pub(in crate::api) const API: Api = Api {
 
 /// The entry whose value is [`ottla_shard::ShardReply::Corruption`].
 const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
+
+/// The entry whose value is [`ottla_controller::is_one_disk_chosen`].
+const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";
 
 fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
@@ -84,7 +90,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
                     .into_iter()
                     .filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.name)))
                     .collect();
-                entry.configs.extend(corruption_report(context, &resource));
+                entry.configs.extend(report(context, &resource));
             }
             Err((code, why)) => {
                 context.counters.error(ApiKey::DescribeConfigs, code);
@@ -108,20 +114,35 @@ fn corruption_lines(context: &RequestContext) -> String {
     lines.join("\n")
 }
 
-fn corruption_report(
+/// The entry that is not a setting, if the request names the one of this resource.
+fn report(
     context: &RequestContext,
     resource: &DescribeConfigsResource<'_>,
 ) -> Option<DescribeConfigsResourceResult<'static>> {
-    let is_this_broker = resource.resource_type == BROKER && !resource.resource_name.is_empty();
-    let mut keys = resource.configuration_keys.iter().flatten();
-    (is_this_broker && keys.any(|it| it == CORRUPTION_REPORT)).then(|| {
-        DescribeConfigsResourceResult {
-            name: CORRUPTION_REPORT.into(),
-            value: Some(corruption_lines(context).into()),
-            read_only: true,
-            config_source: ConfigSource::Default.code(),
-            ..DescribeConfigsResourceResult::default()
+    let is_named = |name: &str| {
+        resource
+            .configuration_keys
+            .iter()
+            .flatten()
+            .any(|it| it == name)
+    };
+    let (name, value) = match resource.resource_type {
+        BROKER if !resource.resource_name.is_empty() && is_named(CORRUPTION_REPORT) => {
+            (CORRUPTION_REPORT, corruption_lines(context))
         }
+        TOPIC if is_named(ONE_DISK_CHOSEN) => {
+            let topic = context.image.topic_named(&resource.resource_name)?;
+            let is_chosen = is_one_disk_chosen(&context.image, &context.config.statics, topic);
+            (ONE_DISK_CHOSEN, is_chosen.to_string())
+        }
+        _ => return None,
+    };
+    Some(DescribeConfigsResourceResult {
+        name: name.into(),
+        value: Some(value.into()),
+        read_only: true,
+        config_source: ConfigSource::Default.code(),
+        ..DescribeConfigsResourceResult::default()
     })
 }
 

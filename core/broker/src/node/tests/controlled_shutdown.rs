@@ -25,7 +25,10 @@ pub(super) struct Two {
 impl Two {
     /// Both brokers have a replica of the topic `t`.
     pub fn begin() -> Two {
-        let settings = [("broker.session.timeout.ms", "600000")];
+        let settings = [
+            ("broker.session.timeout.ms", "600000"),
+            ("min.insync.replicas", "1"),
+        ];
         let world = World::with(empty(), 1, starting(&settings, 1)).up();
         let mut two = Two::join(world);
         two.world.create(CreatableTopic {

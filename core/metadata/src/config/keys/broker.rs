@@ -86,7 +86,8 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "Log directories that receive no new partitions. `*` means all of them.";
     "create.topic.policy.class.name" Class null any Low readonly;
     "default.replication.factor" Int "1" any Medium readonly
-        => "The replication factor of topics that are created without one.";
+        => "The replication factor of topics that are created without one. If unset, they get \
+            one replica per broker, up to three, and gain replicas when the cluster grows.";
     "delegation.token.expiry.check.interval.ms" Long "3600000" [1..] Low readonly security
         => "How often the controller removes expired delegation tokens.";
     "delegation.token.expiry.time.ms" Long "86400000" [1..] Medium readonly security
@@ -633,8 +634,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The compression of `__share_group_state`: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or \
             4 (zstd).";
     "share.coordinator.state.topic.min.isr" Short "2" [1..] High readonly
-        => "The `min.insync.replicas` of `__share_group_state`. If unset, it is 2 when the topic \
-            has three or more replicas, and 1 otherwise.";
+        => "The `min.insync.replicas` that `__share_group_state` is created with.";
     "share.coordinator.state.topic.num.partitions" Int "50" [1..] High readonly
         => "The partition count that `__share_group_state` is created with.";
     "share.coordinator.state.topic.prune.interval.ms" Int "300000" [1..] Low readonly internal
@@ -717,8 +717,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "How often the transaction coordinator checks for expired transactional ids.";
     "transaction.state.log.load.buffer.size" Int "5242880" [1..] High readonly;
     "transaction.state.log.min.isr" Int "2" [1..] High readonly
-        => "The `min.insync.replicas` of `__transaction_state`. If unset, it is 2 when the topic \
-            has three or more replicas, and 1 otherwise.";
+        => "The `min.insync.replicas` that `__transaction_state` is created with.";
     "transaction.state.log.num.partitions" Int "50" [1..] High readonly
         => "The partition count that `__transaction_state` is created with.";
     "transaction.state.log.replication.factor" Short "3" [1..] High readonly

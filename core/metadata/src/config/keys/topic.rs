@@ -64,7 +64,7 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
         => "Compaction skips records that are younger than this.";
     "min.insync.replicas" Int "1" [1..] Medium dynamic
         => "Writes with `acks=all` are rejected while a partition has fewer in-sync replicas than \
-            this.";
+            this, or than its replication factor if that is lower.";
     "preallocate" Boolean "false" any Medium dynamic;
     "remote.copy.lag.bytes" Long "-1" [-1..] Medium dynamic;
     "remote.copy.lag.ms" Long "0" [-1..] Medium dynamic;
