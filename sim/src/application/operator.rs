@@ -107,7 +107,7 @@ async fn move_leader(admin: &Handle, nth: u32, first: u32) {
         return;
     };
     let brokers: Vec<i32> = env.run.topology.brokers().map(|it| it.0).collect();
-    let count = env.run.setting("default.replication.factor").unwrap_or(1) as usize;
+    let count = env.run.default_replicas() as usize;
     let replicas = brokers.iter().copied().cycle().skip(first as usize);
     let reassign = ReassignPartition {
         topic: id.topic.to_string(),

@@ -362,10 +362,7 @@ impl Client {
         let frame = self.frame_since(ApiKey::CreateTopics, 0, task);
         let replicas = match replicas {
             0 if frame.version >= 4 && task.stream.coin() => -1,
-            0 => self
-                .script
-                .setting("default.replication.factor")
-                .unwrap_or(1) as i16,
+            0 => self.script.default_replicas() as i16,
             replicas => replicas,
         };
         let timeout = self.timeout_ms(&mut task.stream);

@@ -101,6 +101,13 @@ impl Script {
         self.settings.get(name)?.parse().ok()
     }
 
+    /// The replication factor of a topic that specifies none, once all brokers have registered.
+    pub fn default_replicas(&self) -> u64 {
+        let automatic = self.topology.brokers().count().min(3) as u64;
+        self.setting("default.replication.factor")
+            .unwrap_or(automatic)
+    }
+
     /// Sets a setting that all nodes share.
     pub fn set(&mut self, name: &str, value: impl ToString) {
         self.settings.insert(name.to_owned(), value.to_string());

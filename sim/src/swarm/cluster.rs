@@ -172,6 +172,27 @@ pub(super) fn speed_up(weather: &mut Weather) {
     }
 }
 
+/// Adds the replication settings, or leaves them to the defaults. A topic that is created before
+/// all brokers have registered then grows later.
+fn add_replication(
+    stream: &mut Stream,
+    brokers: u64,
+    replicas: u64,
+    min_isr: u64,
+    settings: &mut Vec<(&'static str, u64)>,
+) {
+    if !stream.one_in(4) {
+        settings.push(("offsets.topic.replication.factor", replicas));
+        settings.push(("transaction.state.log.replication.factor", replicas));
+        settings.push(("share.coordinator.state.topic.replication.factor", replicas));
+    }
+    let are_defaults = replicas == brokers.min(3) && min_isr == 2;
+    if !(are_defaults && stream.one_in(4)) {
+        settings.push(("default.replication.factor", replicas));
+        settings.push(("min.insync.replicas", min_isr));
+    }
+}
+
 /// Adds the settings of a cluster, and adapts the clients.
 pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) {
     let brokers = script.topology.brokers().count() as u64;
@@ -192,8 +213,6 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         .settings
         .retain(|name, _| keeps_chores || !CHORES.contains(&&**name) || stream.one_in(6));
     let mut settings = vec![
-        ("default.replication.factor", replicas),
-        ("min.insync.replicas", min_isr),
         ("transaction.state.log.min.isr", min_isr),
         ("share.coordinator.state.topic.min.isr", min_isr),
         ("broker.session.timeout.ms", session),
@@ -207,11 +226,7 @@ pub(super) fn configure(stream: &mut Stream, focus: Focus, script: &mut Script) 
         ("controller.quorum.election.backoff.max.ms", election),
         ("controller.quorum.fetch.timeout.ms", 2 * election.max(400)),
     ];
-    if !stream.one_in(4) {
-        settings.push(("offsets.topic.replication.factor", replicas));
-        settings.push(("transaction.state.log.replication.factor", replicas));
-        settings.push(("share.coordinator.state.topic.replication.factor", replicas));
-    }
+    add_replication(stream, brokers, replicas, min_isr, &mut settings);
     if focus == Focus::Coordinators && !stream.one_in(3) {
         // The one coordinator that moves then has all transactions.
         settings.push(("transaction.state.log.num.partitions", 1));

@@ -16,6 +16,8 @@
 //! - Every node's image equals the simulator's replay of the committed log, after it has loaded
 //!   its metadata and at every sweep.
 //! - When the cluster is idle, the internal topics have all the replicas that they should.
+//! - [Two disks](crate::oracle::replication::two_disks) have each record, unless the script chooses
+//!   otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,6 +35,7 @@ use crate::history::{Partition, Reply, Seen};
 use crate::oracle::excuses::setting;
 use crate::oracle::replication::failover::{self, FalseAlarms};
 use crate::oracle::replication::metadata_replay::differs;
+use crate::oracle::replication::two_disks;
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired, require};
 use crate::readers::group_log;
 use crate::readers::observer::{
@@ -102,7 +105,10 @@ impl Oracle for Controller {
                 let is_unclean = before.is_some_and(|it| removes_candidates(it, after))
                     && !self.allows_unclean(scene, *partition);
                 let unclean = is_unclean.then_some("the last complete replicas were removed");
-                let Some(why) = self.broken_rule(before, after).or(unclean) else {
+                let weakened =
+                    || two_disks::broken_rule(scene, &self.image, *partition, before, after);
+                let broken = self.broken_rule(before, after).or(unclean);
+                let Some(why) = broken.or_else(weakened) else {
                     return Ok(());
                 };
                 let before = before.map_or("nothing".to_owned(), describe_assignment);
@@ -143,6 +149,7 @@ impl Oracle for Controller {
     }
 
     fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+        two_disks::check_grown(scene)?;
         let brokers = scene.script.topology.brokers().count() as u64;
         let moves = |op: &Operation| matches!(op, Operation::Reassign { place, .. } if place.topic >= Place::OFFSETS);
         if scene.script.operations().any(moves) {

@@ -17,6 +17,7 @@ pub(super) mod promises;
 pub(super) mod quorum;
 pub(super) mod responses;
 pub(super) mod topics;
+mod two_disks;
 
 use super::{Oracles, Scope};
 
