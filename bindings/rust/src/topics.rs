@@ -195,7 +195,7 @@ pub(crate) fn create(
         topics: vec![CreatableTopic {
             name: name.into(),
             num_partitions: partitions,
-            replication_factor: if transport.is_single_node() { 1 } else { -1 },
+            replication_factor: -1,
             configs: configs.collect(),
             ..CreatableTopic::default()
         }],

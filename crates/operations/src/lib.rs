@@ -15,6 +15,7 @@ pub mod offsets_file;
 pub mod readiness;
 pub mod records;
 pub mod repair;
+pub mod replication;
 pub mod reset;
 pub mod schemas;
 pub mod selection;

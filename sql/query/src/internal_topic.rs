@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use ottla_client::Recovery;
-use ottla_client::admin::{
-    AlterConfigs, CreateTopic, DescribeCluster, DescribeConfigs, Resource, TopicDescription,
-};
+use ottla_client::admin::{AlterConfigs, CreateTopic, DescribeCluster, Resource, TopicDescription};
+use ottla_operations::replication::ReplicationDefaults;
 
 use crate::cluster::Cluster;
 use crate::configs::Configs;
@@ -106,6 +105,14 @@ pub(crate) fn replicas(topic: &TopicDescription) -> usize {
 }
 
 /// `None` leaves the choice to the broker, whose default is then at least as high.
+pub(crate) async fn at_least(cluster: &Cluster, replicas: usize) -> Result<Option<i16>> {
+    if replicas <= 1 {
+        return Ok(None);
+    }
+    let defaults = ReplicationDefaults::of(cluster.admin()).await?;
+    Ok(defaults.request(replicas.max(defaults.factor)))
+}
+
 async fn replication_factor(cluster: &Cluster, related: &[&str]) -> Result<Option<i16>> {
     let brokers = cluster.admin().run(DescribeCluster {}).await?.brokers;
     let mut wanted = brokers.len().min(SAFE_REPLICAS);
@@ -117,18 +124,5 @@ async fn replication_factor(cluster: &Cluster, related: &[&str]) -> Result<Optio
         };
         wanted = wanted.max(described.as_ref().map_or(0, replicas));
     }
-    let Some(broker) = brokers.first().filter(|_| 1 < wanted) else {
-        return Ok(None);
-    };
-    let resource = Resource::Broker(broker.id);
-    let entries = match cluster.admin().run(DescribeConfigs { resource }).await {
-        Ok(entries) => entries,
-        // Few users may read a broker's configs.
-        Err(error) if error.recovery() != Recovery::Retry => Vec::new(),
-        Err(error) => return Err(error.into()),
-    };
-    let mut entries = entries.into_iter();
-    let default = entries.find(|it| it.name == "default.replication.factor");
-    let default = default.and_then(|it| it.value?.parse().ok());
-    Ok(Some(wanted.max(default.unwrap_or(0)) as i16))
+    at_least(cluster, wanted).await
 }

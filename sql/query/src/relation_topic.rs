@@ -6,7 +6,7 @@ use ottla_sql_dialect::{Kind, Relation, StreamingPlan, TopicProperties};
 
 use crate::configs::Configs;
 use crate::error::{Error, Result};
-use crate::internal_topic::replicas;
+use crate::internal_topic::{at_least, replicas};
 use crate::reader;
 use crate::retention::{Retention, UNLIMITED, config_value};
 use crate::task::Task;
@@ -57,8 +57,10 @@ pub(crate) async fn derived(
     let partitions = *topic
         .partitions
         .get_or_insert(sources[0].partitions.len() as i32);
-    let most_replicas = sources.iter().map(|it| replicas(it) as i16).max();
-    topic.replication_factor = topic.replication_factor.or(most_replicas);
+    if topic.replication_factor.is_none() {
+        let most_replicas = sources.iter().map(replicas).max().unwrap_or(0);
+        topic.replication_factor = at_least(&task.cluster, most_replicas).await?;
+    }
     if topic.configs["cleanup.policy"].contains("delete") {
         inherit_retention(task, plan, &mut topic, partitions.unsigned_abs().into()).await?;
     }

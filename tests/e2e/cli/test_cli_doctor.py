@@ -215,13 +215,13 @@ def test_nodes_fail_one_after_another(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start()
     cli = Cli(tmp_path, cluster.address)
     cli("ready", "--cluster", "--wait", "2m")
-    assign(cluster, "safe", [3, 1, 2])
+    assign(cluster, "safe", [3, 1, 2], min_insync_replicas="1")
     assign(cluster, "single", [3])
     wait_until(lambda: not problems(cli), "a healthy cluster", seconds=120)
     assert find(cli, "single-replica")["severity"] == "info"
     fix(cli, find(cli, "min-isr-one", "safe"))
     assign(cluster, "strict", [1, 2, 3], min_insync_replicas="3")
-    assign(cluster, "unclean", [1, 2], unclean_leader_election_enable="true")
+    assign(cluster, "unclean", [1, 2], min_insync_replicas="1", unclean_leader_election_enable="true")
     fix(cli, find(cli, "unclean-election"))
 
     cluster.nodes[3].kill()
@@ -278,7 +278,7 @@ def test_lost_controller_and_unclean_election(tmp_path: Path) -> None:
     cli = Cli(tmp_path, cluster.nodes[1].address)
     try:
         cluster.start()
-        assign(cluster, "lossy", [4, 5])
+        assign(cluster, "lossy", [4, 5], min_insync_replicas="1")
         cluster.nodes[3].kill()
         # If it was the active controller, the other voter also lags until its first fetch from the new one.
         assert "Controller 3" in str(find(cli, "lagging-voter", "2 of 3 voters"))

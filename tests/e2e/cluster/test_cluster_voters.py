@@ -158,7 +158,8 @@ def test_a_released_single_node_grows_to_three(own: Callable[..., Any], quorum: 
     for move in moves["partitions"]:
         del move["log_dirs"]
         move["replicas"] += [node for node in THREE if node not in move["replicas"]]
-    reassign("reassignment", moves, "--execute")
+    # The controller may still be adding replicas to the newer topics.
+    reassign("reassignment", moves, "--execute", "--additional")
     wait_until(lambda: "still in progress" not in reassign("reassignment", moves, "--verify"), "three copies of everything", seconds=60, pause=0.2)
     name_all(nodes)
     for node in THREE:
@@ -167,7 +168,6 @@ def test_a_released_single_node_grows_to_three(own: Callable[..., Any], quorum: 
         if node == 1:
             # Until now its disk was the only one that had all this.
             all_is_there(by=2)
-        nodes.nodes[node].settings |= {"default.replication.factor": "3", "min.insync.replicas": "2"}
         nodes.start(node)
         wait_until(lambda: not ask("TopicCommand", "--describe", "--under-replicated-partitions").strip(), f"node {node} to catch up", 60, 0.2)
     letters.reached()

@@ -348,6 +348,7 @@ def test_release_grows_from_one_node_to_four(own, tmp_path):
     cli("produce", "orders", "--value", "paid")
     first, *added = release.apply({"replicas": 4}).pods
     start(added)
+    wait_until(lambda: [len(it["isr"]) for it in cli.json("topic", "describe", "orders")[0]["partitions"]] == [3], "three replicas", 120)
     assert first.stop() == 0
     start([first])
     assert cli("consume", "orders", "--count", "1") == "paid\n"

@@ -7,7 +7,7 @@ use ottla_client::admin::{ConfigEntry, TopicDescription};
 use super::finding::Severity::{Info, Warning};
 use super::finding::{Finding, brokers, listed, subject};
 use super::replicas::by_topic;
-use crate::snapshot::{Part, Snapshot, Unsynced};
+use crate::snapshot::{ONE_DISK_CHOSEN, Part, Snapshot, Unsynced};
 
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN: &str = "unclean.leader.election.enable";
@@ -17,12 +17,10 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
     findings.extend(min_isr_too_high(now));
     findings.extend(single_rack(now));
     findings.extend(leftover_throttle(now));
-    findings.extend(
-        [true, false]
-            .into_iter()
-            .filter_map(|it| single_replica(now, it)),
-    );
-    findings.extend(min_isr_one(now));
+    for is_chosen in [false, true] {
+        findings.extend(single_replica(now, is_chosen));
+        findings.extend(min_isr_one(now, is_chosen));
+    }
     findings.extend(unsynced_writes(now));
     findings.extend(unsynced_topics(now));
 }
@@ -64,7 +62,9 @@ fn unclean_election(now: &Snapshot) -> Option<Finding> {
 
 fn min_isr_too_high(now: &Snapshot) -> Vec<Finding> {
     let mut by_factor: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
-    for it in now.topics.values().filter(|it| 1 < factor(it)) {
+    // With two brokers, needing both replicas is the default, and nothing better is possible.
+    let least = if now.brokers.len() < 3 { 3 } else { 2 };
+    for it in now.topics.values().filter(|it| least <= factor(it)) {
         if Some(factor(it)) <= now.topic_config(&it.name, MIN_ISR) {
             by_factor.entry(factor(it)).or_default().push(&it.name);
         }
@@ -75,7 +75,7 @@ fn min_isr_too_high(now: &Snapshot) -> Vec<Finding> {
         let finding = Finding::new(Warning, "min-isr-too-high", title)
             .because(listed(&topics))
             .because("Writes with acks=all fail whenever one of the brokers restarts.");
-        match factor == 2 && 3 <= now.brokers.len() {
+        match factor == 2 {
             true => finding
                 .advise("Add a third replica:")
                 .fix("cluster rebalance --replication-factor 3 --apply")
@@ -89,44 +89,61 @@ fn min_isr_too_high(now: &Snapshot) -> Vec<Finding> {
     by_factor.into_iter().map(finding).collect()
 }
 
-fn min_isr_one(now: &Snapshot) -> Option<Finding> {
+/// Whether somebody has accepted that a single disk acknowledges the topic's records. The single
+/// replica of an internal topic never counts, because all groups or transactions stop with it.
+fn accepts_one_disk(now: &Snapshot, topic: &TopicDescription) -> bool {
+    if topic.internal && factor(topic) == 1 {
+        return false;
+    }
+    let Some(configs) = now.topic_configs.get(&topic.name) else {
+        // The report lists the configs as not checked.
+        return true;
+    };
+    let own = configs.get(MIN_ISR).filter(|it| it.source == "topic");
+    own.is_some_and(|it| it.value.as_deref() == Some("1"))
+        || now.topic_config(&topic.name, ONE_DISK_CHOSEN) == Some(true)
+}
+
+fn min_isr_one(now: &Snapshot, is_chosen: bool) -> Option<Finding> {
     let topics = topics(now, |it| {
-        3 <= factor(it) && now.topic_config(&it.name, MIN_ISR) == Some(1)
+        2 <= factor(it)
+            && now.topic_config(&it.name, MIN_ISR) == Some(1)
+            && accepts_one_disk(now, it) == is_chosen
     });
     let title = subject(topics.len(), "topic", "has", "have") + " min.insync.replicas=1";
-    let finding = Finding::new(Info, "min-isr-one", title)
+    let finding = Finding::new(if is_chosen { Info } else { Warning }, "min-isr-one", title)
         .because(listed(&topics))
         .because("While the followers are out of sync, acknowledged records are on one disk only.")
         .advise("Require two replicas for each write with acks=all:");
     if topics.is_empty() {
         return None;
     }
-    // A default of 2 would stop the writes to topics with fewer replicas.
+    // A default of 2 would also apply to topics that cannot spare a replica.
     Some(match now.topics.values().all(|it| 3 <= factor(it)) {
         true => set(finding, now, &topics, MIN_ISR, "2"),
         false => (finding.fix("topic alter -c min.insync.replicas=2")).arguments(&topics),
     })
 }
 
-fn single_replica(now: &Snapshot, internal: bool) -> Option<Finding> {
-    let topics = topics(now, |it| it.internal == internal && factor(it) == 1);
+fn single_replica(now: &Snapshot, is_chosen: bool) -> Option<Finding> {
+    let topics = topics(now, |it| {
+        factor(it) == 1 && accepts_one_disk(now, it) == is_chosen
+    });
     let replicas = now.brokers.len().min(3);
-    let (severity, noun, effect) = match internal {
-        true => (Warning, "internal topic", "groups or transactions stop"),
-        false => (Info, "topic", "its partitions are offline"),
-    };
-    let title = subject(topics.len(), noun, "has", "have") + " only one replica";
+    let title = subject(topics.len(), "topic", "has", "have") + " only one replica";
     (1 < replicas && !topics.is_empty()).then(|| {
-        Finding::new(severity, "single-replica", title)
-            .because(listed(&topics))
-            .because(format!(
-                "While a broker is down, {effect}. A lost disk loses data."
-            ))
-            .advise("Add replicas:")
-            .fix(&format!(
-                "cluster rebalance --replication-factor {replicas} --apply"
-            ))
-            .topics(&topics)
+        Finding::new(
+            if is_chosen { Info } else { Warning },
+            "single-replica",
+            title,
+        )
+        .because(listed(&topics))
+        .because("While a broker is down, its partitions are offline. A lost disk loses data.")
+        .advise("Add replicas:")
+        .fix(&format!(
+            "cluster rebalance --replication-factor {replicas} --apply"
+        ))
+        .topics(&topics)
     })
 }
 

@@ -102,6 +102,23 @@ fn names(earlier: &Snapshot, later: &Snapshot) -> Vec<&'static str> {
 }
 
 #[test]
+fn records_on_one_disk_are_a_problem_unless_somebody_chose_that() {
+    for (replicas, finding) in [(vec![1], "single-replica"), (vec![1, 2], "min-isr-one")] {
+        let mut now = healthy();
+        partition(&mut now).isr.clone_from(&replicas);
+        partition(&mut now).replicas = replicas;
+        configure(&mut now, "min.insync.replicas", "1");
+        assert!(!diagnose(&now, &now).has_problems());
+        let configs = now.topic_configs.get_mut("t").unwrap();
+        configs.get_mut("min.insync.replicas").unwrap().source = "cluster".into();
+        assert!(diagnose(&now, &now).has_problems());
+        configure(&mut now, crate::snapshot::ONE_DISK_CHOSEN, "true");
+        assert!(!diagnose(&now, &now).has_problems());
+        assert_eq!(names(&now, &now), [finding]);
+    }
+}
+
+#[test]
 fn healthy_cluster_has_no_findings_and_needs_no_interval() {
     assert_eq!(diagnose(&healthy(), &healthy()), Report::default());
     assert!(!needs_interval(&with_group(100)));

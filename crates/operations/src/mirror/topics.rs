@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::clusters::Side;
 use super::failure::{Failure, Result};
 use super::options::{Event, Observer, Options};
+use crate::replication::ReplicationDefaults;
 
 /// These decide which records a topic keeps, so they are copied even if they are broker defaults.
 const ALWAYS_COPIED: [&str; 6] = [
@@ -35,6 +36,7 @@ const COPIED_IF_SET: [&str; 8] = [
     "segment.jitter.ms",
     "segment.ms",
 ];
+const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub(super) const APPEND_TIME: &str = "LogAppendTime";
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,6 +72,9 @@ pub struct TopicPlan {
     pub lag: u64,
     /// Differences between the two topics.
     pub warnings: Vec<String>,
+    /// The factor in the CreateTopics request, if the target must not choose it.
+    #[serde(skip)]
+    pub(super) requested_factor: Option<i16>,
     #[serde(skip)]
     pub(super) topic_ids: [String; 2],
     #[serde(skip)]
@@ -221,6 +226,7 @@ pub(super) async fn plan(
 ) -> Result<Vec<TopicPlan>> {
     let existing = list(target).await?;
     let brokers = target.broker_count().await?;
+    let defaults = target.check(ReplicationDefaults::of(&target.admin).await)?;
     let ours = configs(source, topics.keys()).await?;
     let theirs = configs(
         target,
@@ -229,7 +235,7 @@ pub(super) async fn plan(
     .await?;
     let plan = |topic: &TopicDescription| {
         let resource = Resource::Topic(topic.name.clone());
-        let mut plan = new_topic(topic, &ours[&resource], brokers, options);
+        let mut plan = new_topic(topic, &ours[&resource], brokers, defaults, options);
         let existing = existing.get(&topic.name);
         if let Some(existing) = existing {
             adapt_to(&mut plan, existing, &theirs[&resource]);
@@ -261,12 +267,25 @@ fn tombstone_ms(entries: &[ConfigEntry]) -> i64 {
     (entry.and_then(|it| it.value.as_ref()?.parse().ok())).unwrap_or(0)
 }
 
+/// The `min.insync.replicas` that makes a copy with `factor` replicas as durable as its source.
+fn copied_min_isr(source: usize, source_factor: usize, factor: usize) -> usize {
+    let effective = source.min(source_factor);
+    match factor < source_factor {
+        // The same minimum could leave no replica to spare.
+        true => effective.min(2).min(factor),
+        false => effective,
+    }
+}
+
 fn new_topic(
     topic: &TopicDescription,
     entries: &[ConfigEntry],
     brokers: usize,
+    defaults: ReplicationDefaults,
     options: &Options,
 ) -> TopicPlan {
+    let default_factor = replicas(topic).max(3).min(brokers);
+    let factor = (options.replication_factor).map_or(default_factor, |it| it as usize);
     let (mut configs, mut skipped) = (BTreeMap::new(), Vec::new());
     let mut wants_append_time = false;
     for it in entries {
@@ -276,6 +295,17 @@ fn new_topic(
                 if ALWAYS_COPIED.contains(&name) || is_set && COPIED_IF_SET.contains(&name) =>
             {
                 configs.insert(name.to_owned(), value.clone());
+            }
+            Some(value) if name == MIN_ISR => {
+                let source = value.parse().unwrap_or(1);
+                let copied = copied_min_isr(source, replicas(topic), factor);
+                if defaults.min_isr < copied {
+                    configs.insert(MIN_ISR.into(), copied.to_string());
+                }
+                let is_changed = copied.max(defaults.min_isr) != source;
+                if is_set && is_changed && !options.configs.contains_key(name) {
+                    skipped.push(name);
+                }
             }
             Some(value) if name == TIMESTAMP_TYPE => {
                 wants_append_time = value == APPEND_TIME && !options.configs.contains_key(name);
@@ -292,14 +322,12 @@ fn new_topic(
         topic.name,
         skipped.join(", ")
     );
-    let default_factor = replicas(topic).max(3).min(brokers);
     TopicPlan {
         topic: topic.name.clone(),
         action: Action::Create,
         partitions: topic.partitions.len(),
-        replication_factor: options
-            .replication_factor
-            .map_or(default_factor, |it| it as usize),
+        replication_factor: factor,
+        requested_factor: options.replication_factor.or(defaults.request(factor)),
         is_compacted: is_compacted || compacts(&configs),
         tombstone_ms: tombstone_ms(entries),
         configs,
@@ -376,7 +404,7 @@ pub(super) async fn restore_append_time(
 pub(super) async fn apply(target: &Side, plans: &mut [TopicPlan]) -> Result {
     let new = plans.iter().filter(|it| it.action == Action::Create);
     let topics = new.map(|it| CreateTopic {
-        replication_factor: Some(it.replication_factor as i16),
+        replication_factor: it.requested_factor,
         configs: it.configs.clone(),
         ..CreateTopic::new(&it.topic, it.partitions as i32)
     });
@@ -415,6 +443,7 @@ pub(super) async fn apply(target: &Side, plans: &mut [TopicPlan]) -> Result {
 pub(super) async fn ensure_state_topic(target: &Side, name: &str, options: &Options) -> Result {
     if !list(target).await?.contains_key(name) {
         let brokers = target.broker_count().await?;
+        let defaults = target.check(ReplicationDefaults::of(&target.admin).await)?;
         let configs = [
             ("cleanup.policy", "compact"),
             ("max.message.bytes", "8388608"),
@@ -422,7 +451,9 @@ pub(super) async fn ensure_state_topic(target: &Side, name: &str, options: &Opti
             ("unclean.leader.election.enable", "false"),
         ];
         let call = CreateTopic {
-            replication_factor: options.replication_factor.or(Some(brokers.min(3) as i16)),
+            replication_factor: options
+                .replication_factor
+                .or(defaults.request(brokers.min(3))),
             configs: configs
                 .map(|(name, value)| (name.into(), value.into()))
                 .into(),

@@ -68,7 +68,8 @@ fn impossibility(layout: &Layout, it: &Move) -> Option<String> {
     if partition.isr.is_empty() {
         return Some("it has no leader to copy from; start its brokers first".into());
     }
-    if it.to.len() < it.from.len().min(partition.min_isr) {
+    // A minimum of 2 is the default, which the replica count caps. A higher one was chosen.
+    if 2 < partition.min_isr && it.to.len() < it.from.len().min(partition.min_isr) {
         return Some(format!(
             "its topic has min.insync.replicas={}; lower that first",
             partition.min_isr

@@ -18,7 +18,8 @@ use ottla_protocol::standby;
 use ottla_record::copied;
 
 use super::state::{
-    Broker, BrokerState, CORRUPTION_REPORT, Group, Offsets, Part, STALL_MS, Snapshot,
+    Broker, BrokerState, CORRUPTION_REPORT, Group, ONE_DISK_CHOSEN, Offsets, Part, STALL_MS,
+    Snapshot,
 };
 use crate::connection::Probe;
 use crate::mirror::standby::{STATUS_GROUP, read_status};
@@ -35,6 +36,7 @@ const TOPIC_CONFIGS: &[&str] = &[
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
     "min.insync.replicas",
+    ONE_DISK_CHOSEN,
     tiered::ENABLE,
     tiered::RESTORE_COPY,
     tiered::RESTORE_SOURCE,

@@ -20,6 +20,10 @@ pub const STALL_MS: i64 = 120_000;
 /// replicas. Each line has a state, a partition and a reason, separated by spaces.
 pub const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
 
+/// The pseudo config in which Ottla reports whether somebody chose a topic's single replica, or the
+/// `min.insync.replicas=1` that it inherits.
+pub const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";
+
 /// Something that a snapshot contains on request. Brokers and topics are always included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {

@@ -25,11 +25,11 @@ pub async fn create(admin: &Admin) -> Result<(), Error> {
             ("message.timestamp.type", "LogAppendTime".into()),
             ("unclean.leader.election.enable", "false".into()),
         ]);
-        if 3 <= replicas {
+        if let Some(replicas) = replicas {
             configs.insert("min.insync.replicas", (replicas / 2 + 1).to_string());
         }
         let request = CreateTopic {
-            replication_factor: Some(replicas),
+            replication_factor: replicas,
             configs: configs
                 .into_iter()
                 .map(|(name, it)| (name.into(), it))
@@ -47,9 +47,9 @@ pub async fn create(admin: &Admin) -> Result<(), Error> {
 }
 
 /// The factors to try. A node that lists three controllers sets the factor of `__consumer_offsets`
-/// to three, so the first broker to start does not create the topic alone. Otherwise the controller
-/// decides, because only it knows the brokers that are registered but down.
-async fn replication_factors(admin: &Admin) -> Result<Vec<i16>, Error> {
+/// to three, so the first broker to start does not create the topic alone. `None` leaves a
+/// smaller factor to the controller, which adds replicas when the cluster grows.
+async fn replication_factors(admin: &Admin) -> Result<Vec<Option<i16>>, Error> {
     let cluster = admin.run(DescribeCluster::default()).await?;
     let resource = cluster
         .brokers
@@ -62,8 +62,13 @@ async fn replication_factors(admin: &Admin) -> Result<Vec<i16>, Error> {
     let set = configs
         .iter()
         .find(|it| it.name == "offsets.topic.replication.factor" && it.source != "default");
-    let factor = set.and_then(|it| it.value.as_ref()?.parse().ok());
-    Ok(factor.map_or(vec![3, 2, 1], |it| vec![it]))
+    Ok(
+        match set.and_then(|it| it.value.as_ref()?.parse::<i16>().ok()) {
+            Some(factor) if 3 <= factor => vec![Some(factor)],
+            Some(_) => vec![None],
+            None => vec![Some(3), None],
+        },
+    )
 }
 
 /// Turns retention off, which is on if a client has created the topic by accident. Returns the
