@@ -265,7 +265,7 @@ typedef struct OttlaOptions {
   // The number of settings.
   size_t settings_len;
   // The number of nodes, at most 9. Both 0 and 1 mean a single broker. Node ids start at 1.
-  // Topics get up to three replicas, and `min.insync.replicas` is one less. A function without a
+  // Topics get up to three replicas, and `min.insync.replicas` is 2. A function without a
   // `node` parameter applies to all nodes.
   size_t nodes;
   // If there are users, clients must log in. See `ottla_client_settings`.

@@ -32,7 +32,7 @@ export interface BrokerOptions {
   directory?: string
   /**
    * The number of nodes, from 1 to 9. Node ids start at 1. Topics get up to three replicas, and
-   * `min.insync.replicas` is one less.
+   * `min.insync.replicas` is 2.
    */
   nodes?: number
   /** The topics to create. */

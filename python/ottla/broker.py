@@ -31,7 +31,7 @@ class Broker(Kafka):
 
     :param data_dir: the data directory, in the format of ``ottla serve``. By default, data stays in memory.
     :param nodes: the number of nodes, from 1 to 9. Node ids start at 1. Topics get up to three
-        replicas, and ``min.insync.replicas`` is one less.
+        replicas, and ``min.insync.replicas`` is 2.
     :param topics: the topics to create: a list of names, or a mapping from each name to a partition
         count or to `TopicOptions`.
     :param settings: Kafka broker settings.

@@ -248,15 +248,12 @@ impl Cluster<'_> {
             listeners += &format!(",CONTROLLER://{}", node.bind(1));
             advertised += &format!(",CONTROLLER://{}", node.address(1));
         }
-        let replicas = self.nodes.len().min(3);
-        let (id, dir, min_isr) = (node.id, escaped(&self.dir), (replicas - 1).max(1));
+        let (id, dir) = (node.id, escaped(&self.dir));
         format!(
             "node.id={id}\n\
              process.roles={roles}\n\
              controller.quorum.voters={voters}\n\
              log.dirs={dir}/node-{id}/data\n\
-             default.replication.factor={replicas}\n\
-             min.insync.replicas={min_isr}\n\
              \n\
              listeners={listeners}\n\
              advertised.listeners={advertised}\n\

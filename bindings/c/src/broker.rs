@@ -89,7 +89,7 @@ pub struct OttlaOptions {
     /// The number of settings.
     pub settings_len: usize,
     /// The number of nodes, at most 9. Both 0 and 1 mean a single broker. Node ids start at 1.
-    /// Topics get up to three replicas, and `min.insync.replicas` is one less. A function without a
+    /// Topics get up to three replicas, and `min.insync.replicas` is 2. A function without a
     /// `node` parameter applies to all nodes.
     pub nodes: usize,
     /// If there are users, clients must log in. See `ottla_client_settings`.

@@ -102,7 +102,7 @@ impl Builder {
     }
 
     /// Starts a cluster of 1 to 9 nodes, whose ids start at 1. Topics get up to three replicas, and
-    /// `min.insync.replicas` is one less. In a data directory, each node has its own subdirectory.
+    /// `min.insync.replicas` is 2. In a data directory, each node has its own subdirectory.
     ///
     /// ```
     /// let cluster = ottla::Broker::builder().nodes(3).topic("orders", 1).start()?;

@@ -86,7 +86,7 @@ pub(crate) fn configurations(
     let mut all = Vec::new();
     for (node, port) in (1..).zip(ports) {
         let controller = format!("CONTROLLER://{}", port.address());
-        let configuration = configuration(builder, secured, (node, count), &voters, &controller)?;
+        let configuration = configuration(builder, secured, node, &voters, &controller)?;
         all.push((configuration, Some(port)));
     }
     if let Some(path) = &builder.directory {
@@ -95,15 +95,15 @@ pub(crate) fn configurations(
     Ok(all)
 }
 
-/// The configuration of one of `count` nodes.
+/// The configuration of one node.
 fn configuration(
     builder: &Builder,
     secured: Option<&Secured>,
-    (node, count): (usize, usize),
+    node: usize,
     voters: &str,
     controller: &str,
 ) -> Result<Configuration, Error> {
-    let mut settings = builder.gather(&defaults(count, node));
+    let mut settings = builder.gather(&defaults(node));
     let mut clients = clients(&settings)?;
     if let Some(first) = builder.first_port {
         assert!(secured.is_none(), "a secured cluster has no fixed ports");
@@ -184,16 +184,12 @@ fn create_directories(directory: &Path, count: usize) -> Result<(), Error> {
 }
 
 /// The defaults of a cluster node.
-fn defaults(count: usize, node: usize) -> Vec<(&'static str, String)> {
-    let replicas = count.min(3);
-    let mut defaults = vec![
-        ("default.replication.factor", replicas.to_string()),
-        ("min.insync.replicas", (replicas - 1).to_string()),
-        (
-            "controller.quorum.election.timeout.ms",
-            (ELECTION_MS + ELECTION_STAGGER_MS * (node - 1)).to_string(),
-        ),
-    ];
+fn defaults(node: usize) -> Vec<(&'static str, String)> {
+    let election_ms = ELECTION_MS + ELECTION_STAGGER_MS * (node - 1);
+    let mut defaults = vec![(
+        "controller.quorum.election.timeout.ms",
+        election_ms.to_string(),
+    )];
     defaults.extend(TIMEOUTS.map(|(key, value)| (key, value.to_owned())));
     defaults
 }

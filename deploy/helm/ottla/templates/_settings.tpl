@@ -21,7 +21,6 @@
 {{- $advertised = printf "%s,CONTROLLER://%s:9093" $advertised $host -}}
 {{- end -}}
 
-{{- $factor := min 3 $values.replicas -}}
 {{- $settings := dict
   "node.id" $id
   "process.roles" $roles
@@ -32,8 +31,6 @@
   "advertised.listeners" $advertised
   "listener.security.protocol.map" "INTERNAL:PLAINTEXT,CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT"
   "log.dirs" "/var/lib/ottla/ottla-data"
-  "default.replication.factor" $factor
-  "min.insync.replicas" (max 1 (sub $factor 1))
 -}}
 {{- if $values.console.enabled -}}
 {{- $_ := set $settings "console" "127.0.0.1:8080" -}}
