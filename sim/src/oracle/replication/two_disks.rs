@@ -58,7 +58,7 @@ pub(super) fn broken_rule(
 /// Checks an idle cluster.
 pub(super) fn check_grown(scene: &Scene<'_>) -> Verdict {
     let script = scene.script;
-    // An operator may cancel the growth.
+    // A reassignment of one partition may choose the factor of the whole topic.
     let moves = |op: &Operation| matches!(op, Operation::Reassign { .. });
     if chooses_one_replica(script) || script.operations().any(moves) {
         return Ok(());
@@ -80,9 +80,14 @@ fn settings(script: &Script) -> impl Iterator<Item = (&String, &String)> {
 }
 
 fn chooses_one_replica(script: &Script) -> bool {
-    let creates = |op: &Operation| matches!(op, Operation::CreateTopic { replicas: 1, .. });
+    let chooses = |op: &Operation| match op {
+        Operation::CreateTopic { replicas, .. } => *replicas == 1,
+        // A cancellation may end a topic's growth.
+        Operation::Reassign { replicas, .. } => replicas.len() <= 1,
+        _ => false,
+    };
     settings(script).any(|(name, value)| name.ends_with(".replication.factor") && value == "1")
-        || script.operations().any(creates)
+        || script.operations().any(chooses)
 }
 
 fn sets_min_isr(script: &Script) -> bool {
