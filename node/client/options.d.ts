@@ -73,7 +73,7 @@ export interface OpenTelemetry {
 
 export interface ProducerSettings extends ClientOptions {
   acks?: 'all' | -1 | 0 | 1
-  enableIdempotence?: boolean
+  enableIdempotence?: boolean | 'if_allowed'
   lingerMs?: number
   batchSize?: number
   maxRequestSize?: number

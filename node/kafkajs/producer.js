@@ -80,7 +80,10 @@ class Producers {
   }
 
   plain({ acks = -1, compression = 0 } = {}) {
-    return this.#get(`${acks} ${compression}`, { acks, compressionType: CODECS[compression] ?? compression, enableIdempotence: Boolean(this.#config.idempotent) })
+    // Unlike KafkaJS, a producer is idempotent unless the program turns that off or needs fewer acks.
+    const { idempotent } = this.#config
+    const enableIdempotence = idempotent === undefined || idempotent === null ? 'if_allowed' : Boolean(idempotent)
+    return this.#get(`${acks} ${compression}`, { acks, compressionType: CODECS[compression] ?? compression, enableIdempotence })
   }
 
   #partitionsOf(topic) {

@@ -129,6 +129,13 @@ async def producer_errors(world: World) -> Any:
 
 
 @scenario
+async def default_producer_needs_no_producer_id(world: World) -> Any:
+    world.kafka.refuse("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED")
+    async with world.producer() as producer:
+        return (await producer.send_and_wait("t", b"v")).offset
+
+
+@scenario
 async def default_starts_at_the_end_and_stop_commits(world: World) -> Any:
     world.fill(3)
     async with world.consumer("t", group_id="g") as consumer:
@@ -441,8 +448,63 @@ def test_every_method_and_default_is_there(name: str) -> None:
     assert [it for it in dir(original) if not it.startswith("_") and not hasattr(ours, it)] == []
     defaults = _settings.CONNECTION | (_producer if "Producer" in name else _consumer)._DEFAULTS
     for it in inspect.signature(original).parameters.values():
-        if it.kind is it.KEYWORD_ONLY and defaults[it.name] is not None and it.name != "partitioner":
+        if it.kind is it.KEYWORD_ONLY and defaults[it.name] is not None and it.name not in ("partitioner", "isolation_level"):
             assert defaults[it.name] == it.default, it.name
+
+
+@pytest.mark.parametrize(
+    ("arguments", "copies"),
+    [({}, 1), ({"acks": "all"}, 1), ({"enable_idempotence": None}, 1), ({"enable_idempotence": False}, 2), ({"acks": 1}, 2), ({"acks": 0}, 2)],
+    ids=str,
+)
+def test_producer_is_idempotent_unless_an_argument_prevents_it(arguments: dict[str, Any], copies: int) -> None:
+    async def send(world: World) -> None:
+        async with world.producer(**arguments) as producer:
+            world.kafka.lose_answer("Produce", times=1)
+            await producer.send_and_wait("t", b"v")
+
+    with ottla.Broker(topics=["t"]) as kafka:
+        asyncio.run(send(World(drop_in, kafka)))
+        assert len(kafka.records("t")) == copies
+
+
+@pytest.mark.parametrize(("arguments", "acks"), [({}, "all"), ({"enable_idempotence": False}, "all"), ({"acks": 1}, 1)], ids=str)
+def test_producer_waits_for_all_replicas_by_default(arguments: dict[str, Any], acks: Any) -> None:
+    assert drop_in.AIOKafkaProducer(**arguments)._settings["acks"] == acks
+
+
+def test_consumer_skips_aborted_records_by_default() -> None:
+    async def read(world: World) -> Any:
+        async with world.producer(transactional_id="x") as producer:
+            await producer.begin_transaction()
+            await producer.send_and_wait("t", b"aborted")
+            await producer.abort_transaction()
+        world.kafka.produce("t", "plain")
+        async with world.consumer("t", auto_offset_reset="earliest") as consumer:
+            return (await consumer.getone()).value
+
+    with ottla.Broker(topics=["t"]) as kafka:
+        assert asyncio.run(read(World(drop_in, kafka))) == b"plain"
+
+
+@pytest.mark.parametrize("auto_commit", [True, False])
+def test_recreated_topic_is_read_once_from_its_start(auto_commit: bool) -> None:
+    async def read(world: World) -> Any:
+        async with asyncio.timeout(60), world.consumer("t", **MEMBER, enable_auto_commit=auto_commit) as consumer:
+            for _ in range(3):
+                await consumer.getone()
+            # The event loop is blocked meanwhile, as by a slow handler.
+            with ottla.Admin(world.kafka) as admin:
+                admin.delete_topic("t")
+            world.fill(5)
+            if not auto_commit:
+                await consumer.commit({T0: 3})
+            return [(await consumer.getone()).offset for _ in range(5)]
+
+    with ottla.Broker(topics=["t"]) as kafka:
+        world = World(drop_in, kafka)
+        world.fill(3)
+        assert asyncio.run(read(world)) == [0, 1, 2, 3, 4]
 
 
 def test_unsupported_features_raise() -> None:

@@ -17,6 +17,15 @@ mod table;
 pub use security::Security;
 pub use table::{SETTINGS, Setting};
 
+/// The values of `enable.idempotence`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Idempotence {
+    Off,
+    /// Off while the cluster denies the client a producer id.
+    IfAllowed,
+    Required,
+}
+
 /// How keys are hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyHash {
@@ -93,7 +102,7 @@ pub struct Config {
 #[derive(Clone, Debug)]
 pub(crate) struct ProducerConfig {
     pub(crate) acks: i16,
-    pub(crate) idempotent: bool,
+    pub(crate) idempotence: Idempotence,
     pub(crate) linger_ms: i64,
     pub(crate) batch_size: usize,
     pub(crate) max_request_size: usize,
@@ -210,15 +219,9 @@ impl<'a> Values<'a> {
         let retries = self.integer("retries", 0..=i32::MAX.into())? as u32;
         let in_flight = "max.in.flight.requests.per.connection";
         let max_in_flight = self.integer(in_flight, 1..=i32::MAX.into())?;
-        let idempotent = match self.0.contains_key("enable.idempotence") {
-            true => self.flag("enable.idempotence")?,
-            false => acks == -1,
-        };
-        if idempotent && acks != -1 {
-            return Err(self.rejected("acks", "all if enable.idempotence is true"));
-        }
+        let idempotence = self.idempotence(acks)?;
         let transactional_id = self.name("transactional.id")?.map(Arc::from);
-        if transactional_id.is_some() && !idempotent {
+        if transactional_id.is_some() && idempotence == Idempotence::Off {
             let why = "transactional.id requires acks=all and enable.idempotence=true";
             return Err(Error::invalid(why));
         }
@@ -244,7 +247,7 @@ impl<'a> Values<'a> {
         }
         Ok(ProducerConfig {
             acks,
-            idempotent,
+            idempotence,
             linger_ms: self.ms("linger.ms", 0)?,
             batch_size: self.bytes("batch.size", 0)?,
             max_request_size: self.bytes("max.request.size", 128)?,
@@ -262,6 +265,21 @@ impl<'a> Values<'a> {
             transactional_id,
             transaction_timeout_ms: self.ms("transaction.timeout.ms", 1)? as i32,
         })
+    }
+
+    fn idempotence(&self, acks: i16) -> Result<Idempotence, Error> {
+        let choices = [
+            ("true", Idempotence::Required),
+            ("false", Idempotence::Off),
+            ("if_allowed", Idempotence::IfAllowed),
+        ];
+        match self.choice("enable.idempotence", &choices)? {
+            chosen if acks == -1 => Ok(chosen),
+            Idempotence::Required if self.0.contains_key("enable.idempotence") => {
+                Err(self.rejected("acks", "all if enable.idempotence is true"))
+            }
+            _ => Ok(Idempotence::Off),
+        }
     }
 
     fn consumer(&self) -> Result<ConsumerConfig, Error> {

@@ -286,6 +286,14 @@ const SCENARIOS = {
     return [seen, await world.committed(), groupId, state, members.length]
   },
 
+  async 'the default producer needs no producer id, and takes any acks'(world) {
+    await world.broker.refuse('InitProducerId', 'CLUSTER_AUTHORIZATION_FAILED')
+    const producer = await world.producer()
+    for (const acks of [0, 1, -1, undefined]) await producer.send({ topic: 't', acks, messages: [{ value: String(acks) }] })
+    await until(async () => (await world.broker.records('t')).length === 4)
+    return (await world.broker.records('t')).map(({ value }) => String(value)).sort()
+  },
+
   async 'a send without retries is stored at most once'(world) {
     const producer = await world.producer({ retry: { retries: 0 } })
     await producer.send({ topic: 't', messages: [{ value: 'first' }] })
@@ -314,6 +322,17 @@ async function observe(library, scenario) {
 
 describe('both libraries behave alike', { concurrency: 2 }, () => {
   for (const [name, scenario] of Object.entries(SCENARIOS)) test(name, async () => assert.deepEqual(await observe(dropIn, scenario), await observe(original, scenario)))
+})
+
+test('a producer is idempotent unless the program turns that off or needs fewer acks', async () => {
+  for (const [config, acks, copies] of [[{}, undefined, 1], [{ idempotent: false }, undefined, 2], [{}, 1, 2]]) {
+    await observe(dropIn, async (world) => {
+      const producer = await world.producer(config)
+      await world.broker.loseAnswer('Produce', { times: 1 })
+      await producer.send({ topic: 't', acks, messages: [{ value: 'v' }] })
+      assert.equal((await world.broker.records('t')).length, copies)
+    })
+  }
 })
 
 test("Ottla's own consumer joins a group of KafkaJS members, and then leads it", async () => {

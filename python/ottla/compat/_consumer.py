@@ -38,7 +38,7 @@ _RENAMED = {
     "max_poll_interval_ms": 300_000,
     "session_timeout_ms": 10_000,
     "heartbeat_interval_ms": 3_000,
-    "isolation_level": "read_uncommitted",
+    "isolation_level": "read_committed",
     "client_rack": None,
 }
 """The arguments that are Ottla's settings with underscores."""
@@ -64,7 +64,10 @@ _log = logging.getLogger("ottla.client")
 
 
 class AIOKafkaConsumer:
-    """aiokafka's consumer, with its arguments and defaults. Frameworks and OpenTelemetry use the private names that it shares with aiokafka's."""
+    """aiokafka's consumer, with its arguments. By default, it skips the records of aborted transactions.
+
+    Frameworks and OpenTelemetry use the private names that it shares with aiokafka's.
+    """
 
     def __init__(self, *topics: str, **arguments: Any) -> None:
         _instrumentation.follow(AIOKafkaConsumer)

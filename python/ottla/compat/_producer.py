@@ -36,7 +36,7 @@ _DEFAULTS = {
     "partitioner": DefaultPartitioner(),
     "max_request_size": 1_048_576,
     "linger_ms": 0,
-    "enable_idempotence": False,
+    "enable_idempotence": None,
     "transactional_id": None,
     "transaction_timeout_ms": 60_000,
     "metrics_collector": None,
@@ -68,7 +68,10 @@ class _Batch(BatchBuilder):
 
 
 class AIOKafkaProducer:
-    """aiokafka's producer, with its arguments and defaults. Frameworks and OpenTelemetry use the private names that it shares with aiokafka's."""
+    """aiokafka's producer, with its arguments. By default, it waits for all in-sync replicas and is idempotent.
+
+    Frameworks and OpenTelemetry use the private names that it shares with aiokafka's.
+    """
 
     _producer: aio.Producer | None = None
     _loop: asyncio.AbstractEventLoop
@@ -79,7 +82,8 @@ class AIOKafkaProducer:
         given = _settings.with_defaults("AIOKafkaProducer", arguments, _DEFAULTS)
         if given["metrics_collector"] is not None:
             raise NotImplementedError("Ottla does not support metrics_collector")
-        is_idempotent, acks = given["enable_idempotence"] or given["transactional_id"] is not None, given["acks"]
+        acks = given["acks"]
+        is_idempotent = True if given["transactional_id"] is not None else given["enable_idempotence"]
         if acks not in (0, 1, -1, "all", _missing):
             raise ValueError("Invalid ACKS parameter")
         if is_idempotent and acks in (0, 1):
@@ -88,12 +92,13 @@ class AIOKafkaProducer:
             raise ValueError("Invalid compression type!")
         given["client_id"] = given["client_id"] or f"aiokafka-producer-{next(_numbers)}"
         self._settings = _settings.native(given, {
-            "acks": ("all" if is_idempotent else 1) if acks is _missing else acks,
-            "enable.idempotence": is_idempotent,
+            "acks": "all" if acks is _missing else acks,
+            "enable.idempotence": "if_allowed" if is_idempotent is None else is_idempotent,
             "compression.type": given["compression_type"],
             "batch.size": given["max_batch_size"],
             "max.request.size": given["max_request_size"],
             "linger.ms": given["linger_ms"],
+            # aiokafka retries without a limit only if the program has asked for idempotence.
             "delivery.timeout.ms": 0 if is_idempotent else given["request_timeout_ms"],
             "sticky.partitioning.linger.ms": 0,
             "transactional.id": given["transactional_id"],

@@ -50,7 +50,7 @@ _RANGES = {
 }
 """The integers that Ottla accepts. aiokafka accepts any number, so the nearest of these replaces it."""
 
-_FLAGS = ("check_crcs", "enable_auto_commit", "enable_idempotence", "exclude_internal_topics")
+_FLAGS = ("check_crcs", "enable_auto_commit", "exclude_internal_topics")
 _MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 
 
@@ -72,7 +72,7 @@ def with_defaults(client: str, given: Mapping[str, Any], defaults: Mapping[str, 
 def _convert(name: str, value: Any) -> Any:
     if isinstance(value, enum.Enum) and isinstance(value, str | int):
         value = value.value
-    if name in _FLAGS:
+    if name in _FLAGS or (name == "enable_idempotence" and value is not None):
         return bool(value)
     if name in _RANGES:
         least, most = _RANGES[name]

@@ -45,7 +45,7 @@ pub const SETTINGS: &[Setting] = settings! {
     "all" "client.dns.lookup" "use_all_dns_ips" "Only `use_all_dns_ips` is supported: the client tries every address of a host."
     "all" "security.protocol" "PLAINTEXT" "`PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`."
     "producer" "acks" "all" "`all` or `1`. `0` is treated as `1`, so that every failure is reported."
-    "producer" "enable.idempotence" "true" "Whether retries are stored once. It is off by default if `acks` is not `all`."
+    "producer" "enable.idempotence" "true" "Whether retries are stored once. It is off by default if `acks` is not `all`. `if_allowed` is like the default, but also sends while the cluster denies the client a producer id."
     "producer" "linger.ms" "5" "How long a batch waits for more records, unless the application waits for it."
     "producer" "batch.size" "262144" "The size of a full batch in uncompressed bytes. A batch that a topic rejects as too large is split."
     "producer" "max.request.size" "1048576" "The size limit of a record and of a request."

@@ -1,14 +1,23 @@
 //! A producer's identity, in each of its three modes.
 
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::queue::{Identity, Queue};
 use super::transaction::Transactions;
 use crate::backoff::Backoff;
 use crate::cluster::{Call, Cluster, Lane, Response};
-use crate::config::Config;
+use crate::config::{Config, Idempotence};
 use crate::context::Context;
 use crate::error::Error;
+use crate::limits::MAX_DENIAL_BACKOFF_MS;
+
+/// The errors of a cluster that gives this client no producer id.
+const DENIALS: [ErrorCode; 3] = [
+    ErrorCode::ClusterAuthorizationFailed,
+    ErrorCode::TransactionalIdAuthorizationFailed,
+    ErrorCode::UnsupportedVersion,
+];
 
 #[derive(Debug)]
 pub(super) enum Session {
@@ -23,6 +32,8 @@ pub(super) enum Session {
 pub(super) struct ProducerId {
     id: Option<i64>,
     is_requesting: bool,
+    /// Whether batches are sent without an id, as `enable.idempotence=if_allowed` permits.
+    is_waived: bool,
     backoff: Backoff,
 }
 
@@ -30,8 +41,8 @@ impl Session {
     pub(super) fn new(config: &Config) -> Session {
         match &config.producer.transactional_id {
             Some(id) => Session::Transactional(Box::new(Transactions::new(id.clone()))),
-            None if config.producer.idempotent => Session::Idempotent(ProducerId::default()),
-            None => Session::Plain,
+            None if config.producer.idempotence == Idempotence::Off => Session::Plain,
+            None => Session::Idempotent(ProducerId::default()),
         }
     }
 
@@ -49,7 +60,7 @@ impl Session {
                 // A partition that has an identity keeps it while a new id is being requested.
                 let id = producer.id.unwrap_or(queue.identity.id);
                 if id == Identity::NONE.id {
-                    return false;
+                    return producer.is_waived;
                 }
                 let is_admitted = queue.renew_identity(cx, index, id);
                 if !is_admitted {
@@ -63,7 +74,7 @@ impl Session {
     /// The reason no batch can be sent, if there is one.
     pub(super) fn waiting(&self, cluster: &Cluster) -> Option<String> {
         match self {
-            Session::Idempotent(it) if it.id.is_none() => it
+            Session::Idempotent(it) if it.id.is_none() && !it.is_waived => it
                 .backoff
                 .reason()
                 .or_else(|| Some("waiting for a producer id".into())),
@@ -112,7 +123,19 @@ impl ProducerId {
         match id {
             Ok(id) => {
                 self.id = Some(id);
+                self.is_waived = false;
                 self.backoff.reset();
+                Ok(())
+            }
+            Err(error)
+                if cx.config.producer.idempotence == Idempotence::IfAllowed
+                    && error.is_any(&DENIALS) =>
+            {
+                if !std::mem::replace(&mut self.is_waived, true) {
+                    cx.warn(format!("a retry may store a record twice: {error}"));
+                }
+                // The permission may be granted later.
+                self.backoff.until = cx.now.after_ms(MAX_DENIAL_BACKOFF_MS);
                 Ok(())
             }
             Err(error) => {

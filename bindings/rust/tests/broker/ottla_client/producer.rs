@@ -285,3 +285,21 @@ fn timeouts_hold_while_the_log_blocks_the_clients_thread() -> Outcome {
     assert!(closed.unwrap_err().message().contains("not delivered"));
     Ok(())
 }
+
+#[test]
+fn denied_producer_id_fails_a_send_unless_idempotence_is_optional() -> Outcome {
+    let broker = Broker::builder().topic("t", 1).start()?;
+    let denial = "CLUSTER_AUTHORIZATION_FAILED";
+    let optional = || producer(&broker).set("enable.idempotence", "if_allowed");
+    broker.lose_answer("Produce", Requests::next(1))?;
+    optional().build()?.send("t", "once").wait()?.wait()?;
+    broker.refuse("InitProducerId", denial, Requests::all())?;
+    optional().build()?.send("t", "denied").wait()?.wait()?;
+    let leader_only = optional().set("acks", 1).build()?;
+    leader_only.send("t", "acks=1").wait()?.wait()?;
+    let required = producer(&broker).build()?;
+    let error = required.send("t", "failed").wait()?.wait().unwrap_err();
+    assert_eq!(error.code(), Some(denial));
+    assert_eq!(stored(&broker, "t"), ["once", "denied", "acks=1"]);
+    Ok(())
+}
