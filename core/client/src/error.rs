@@ -250,6 +250,14 @@ impl Error {
             || self.is(ErrorCode::CoordinatorNotAvailable)
     }
 
+    /// Whether a broker does not know a topic, by its name or by its id.
+    pub(crate) fn is_unknown_topic(&self) -> bool {
+        self.is_any(&[
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::UnknownTopicId,
+        ])
+    }
+
     pub(crate) fn is_retriable(&self) -> bool {
         self.recovery == Recovery::Retry
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use ottla_machine::{CollectBTree, quoted};
+use ottla_protocol::Uuid;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::Error;
@@ -140,6 +141,8 @@ pub struct GroupOffsets {
     pub(crate) member_id: String,
     pub(crate) instance_id: Option<String>,
     pub(crate) offsets: Vec<OffsetCommit>,
+    /// The id of the topic in which the consumer has read each offset, if that is known.
+    pub(crate) topic_ids: BTreeMap<TopicPartition, Uuid>,
 }
 
 impl GroupOffsets {
@@ -155,12 +158,17 @@ impl GroupOffsets {
             member_id: String::new(),
             instance_id: None,
             offsets: Vec::new(),
+            topic_ids: BTreeMap::new(),
         })
     }
 
     /// The group id.
     pub fn group(&self) -> &str {
         &self.group
+    }
+
+    pub(crate) fn has_topic_ids(&self) -> bool {
+        self.topic_ids.len() == self.offsets.len()
     }
 
     /// Adds offsets. Each replaces an earlier one of its partition.
@@ -203,6 +211,24 @@ pub(crate) fn by_topic<'a, P, T>(
     }
     let topics = topics.into_iter();
     topics.map(|(name, all)| topic(name.into(), all)).collect()
+}
+
+/// Like `by_topic`, with a separate entry for each topic id of a name.
+pub(crate) fn by_topic_and_id<'a, P, T>(
+    partitions: impl IntoIterator<Item = (&'a TopicPartition, Uuid, P)>,
+    topic: impl Fn(String, Uuid, Vec<P>) -> T,
+) -> Vec<T> {
+    let mut topics = BTreeMap::<_, Vec<P>>::new();
+    for (id, topic_id, entry) in partitions {
+        topics
+            .entry((&*id.topic, topic_id))
+            .or_default()
+            .push(entry);
+    }
+    let topics = topics.into_iter();
+    topics
+        .map(|((name, id), all)| topic(name.into(), id, all))
+        .collect()
 }
 
 /// Lists partitions for a message, abbreviating a long list.

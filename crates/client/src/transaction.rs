@@ -86,11 +86,18 @@ impl Drop for Input {
 impl Transaction {
     pub(crate) async fn begin(producer: Arc<Owner>, source: Source) -> Result<Transaction, Error> {
         let input = Input::new(source);
-        // This turns automatic commits off. The commit reports a lost partition.
+        // The commit reports a lost partition.
         if let Err(error) = input.offsets()
             && !error.is_rebalance()
         {
             return Err(error);
+        }
+        if let Source::Batch(consumer, _) | Source::Consumer(consumer, _) = &input.source {
+            let prepare = |state: &mut State| {
+                Ok(state.client.consumer().prepare_transaction()?.then_some(()))
+            };
+            let what = "end the consumer's commits before a transaction";
+            (consumer.0.within(producer.api_timeout(), what, prepare)).await?;
         }
         let begin = |state: &mut State| {
             let has_begun = !state.is_ending && state.client.producer().begin_transaction()?;

@@ -126,6 +126,45 @@ def test_shared_scenarios_pass_against_apache_kafka(own, release):
             check_share_consumer(kafka.address, admin)
         else:
             check_fallback(kafka.address, admin)
+        for protocol in ("assigned", "classic", "consumer") if release.startswith("4") else ("assigned", "classic"):
+            for pauses in False, True:
+                check_recreation(kafka.address, admin, protocol, pauses)
+
+
+def check_recreation(address: str, admin: ottla.Admin, protocol: str, pauses: bool) -> None:
+    topic = group = f"recreated-{protocol}-{pauses}"
+
+    def write_all(values: list[bytes]) -> None:
+        with ottla.Producer(address) as producer:
+            for value in values:
+                producer.send(topic, value)
+
+    def read(count: int) -> list[bytes | None]:
+        values: list[bytes | None] = []
+        wait_until(lambda: values.extend(it.value for it in consumer.poll(0.1)) or count <= len(values), f"the records of {topic}")
+        return values
+
+    admin.create_topic(topic, 1)
+    member = {} if protocol == "assigned" else {"topics": [topic], "group_protocol": protocol, "heartbeat_interval_ms": 100}
+    with ottla.Consumer(address, group=group, auto_offset_reset="latest", **member) as consumer:
+        if not member:
+            consumer.assign([(topic, 0)])
+        consumer.ready(SECONDS)
+        write_all([b"old"] * 3)
+        read(3)
+        if pauses:
+            consumer.pause([(topic, 0)])
+        admin.delete_topic(topic)
+        admin.create_topic(topic, 1)
+        new = [b"%d" % number for number in range(5)]
+        write_all(new)
+        consumer.commit()
+        assert all(it.offset == 0 for it in admin.list_group_offsets(group))
+        consumer.resume([(topic, 0)])
+        assert read(5) == new
+        consumer.ready(SECONDS)
+        write_all([b"last"])
+        assert read(1) == [b"last"]
 
 
 def check_consumer_protocol(address, admin):

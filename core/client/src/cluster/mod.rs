@@ -26,17 +26,20 @@ use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
+use ottla_protocol::{ApiKey, Uuid};
 use ottla_sasl::BearerToken;
 
 pub use call::{Body, Request};
 pub(crate) use call::{Call, Lane, Response, owned};
 pub(crate) use network::FIRST_BOOTSTRAP;
-pub(crate) use topics::{Leader, Topics};
+pub(crate) use topics::{Leader, Presence, Topics};
 
 use crate::backoff::Backoff;
 use crate::config::Config;
 use crate::error::{Error, ErrorKind, Outcome};
-use crate::limits::{AUTHENTICATION_ATTEMPTS, LOOKUP_TIMEOUT_MS, MAX_SILENCE_CHECK_MS};
+use crate::limits::{
+    AUTHENTICATION_ATTEMPTS, LOOKUP_TIMEOUT_MS, MAX_SILENCE_CHECK_MS, RECENT_METADATA_MS,
+};
 use crate::offsets::TopicPartition;
 use network::Network;
 
@@ -144,6 +147,34 @@ impl Cluster {
     /// Like `refresh`, for a caller that repeats the call in every turn while it waits.
     pub(crate) fn keep_refreshing(&mut self) {
         self.is_wanted |= !self.is_requesting();
+    }
+
+    /// Whether the metadata has just arrived. If not, it is refreshed.
+    pub(crate) fn has_recent_metadata(&mut self, now: Time) -> bool {
+        let is_recent = 0 < self.version && now < self.refreshed_at.after_ms(RECENT_METADATA_MS);
+        if !is_recent && !self.is_requesting() {
+            self.refresh_now();
+        }
+        is_recent
+    }
+
+    /// What recent metadata shows of a partition. While that is uncertain, it is refreshed.
+    pub(crate) fn presence(&mut self, now: Time, id: &TopicPartition, topic_id: Uuid) -> Presence {
+        self.watch(&id.topic);
+        if !self.has_recent_metadata(now) {
+            return Presence::Uncertain;
+        }
+        let presence = self.topics.presence(id, topic_id);
+        if presence == Presence::Uncertain {
+            self.keep_refreshing();
+        }
+        presence
+    }
+
+    /// Whether a coordinator is known to support this version of an API.
+    pub(crate) fn coordinator_supports(&self, node: i32, key: ApiKey, version: i16) -> bool {
+        let versions = self.network.versions(node, Lane::Coordinator);
+        versions.is_some_and(|it| it.newest(key, &(version..=version)).is_some())
     }
 
     /// Whether a Metadata request is in flight that is newer than the last response.

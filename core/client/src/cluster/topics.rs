@@ -29,6 +29,8 @@ pub(crate) struct Topic {
     pub(crate) leaders: Vec<Leader>,
     /// The partition count in the first response, which is 0 if the topic did not exist then.
     pub(crate) first_count: Option<usize>,
+    /// Whether the client has known an earlier topic with this name.
+    pub(crate) is_recreated: bool,
     /// The error of the last response.
     pub(crate) error: Option<Error>,
     /// Whether the error is permanent, or has lasted for longer than metadata takes to propagate.
@@ -38,7 +40,29 @@ pub(crate) struct Topic {
     retired: Option<(Uuid, Time)>,
 }
 
+/// What has become of a partition in which the client has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Presence {
+    Present,
+    /// Later metadata will show.
+    Uncertain,
+    /// It does not exist, or cannot be accessed.
+    Missing,
+    /// Another topic has taken the name.
+    Replaced,
+}
+
 impl Topic {
+    /// Whether a Metadata response has described the topic, or has had an error for it.
+    pub(crate) fn is_looked_up(&self) -> bool {
+        self.error.is_some() || !self.leaders.is_empty()
+    }
+
+    fn note_recreated(&mut self) {
+        self.is_recreated = true;
+        self.first_count = Some(0);
+    }
+
     /// The error to report, if the topic does not exist or cannot be accessed.
     pub(crate) fn failure(&self) -> Option<&Error> {
         self.error.as_ref().filter(|_| self.is_missing)
@@ -78,7 +102,7 @@ impl Topic {
         if is_recreated {
             self.retired = Some((self.id, now.after_ms(config.request_timeout_ms)));
             self.leaders.clear();
-            self.first_count = Some(0);
+            self.note_recreated();
             self.id = Uuid::ZERO;
         }
         if self.id.is_zero() {
@@ -129,6 +153,30 @@ impl Topics {
         let leaders = &self.get(&id.topic)?.leaders;
         let leader = leaders.get(usize::try_from(id.partition).ok()?)?;
         (0 <= leader.node).then_some(*leader)
+    }
+
+    /// Looks up a partition of the topic with the id `topic_id`, which is zero if it is unknown.
+    pub(crate) fn presence(&self, id: &TopicPartition, topic_id: Uuid) -> Presence {
+        let Some(topic) = self.get(&id.topic).filter(|it| it.is_looked_up()) else {
+            return Presence::Uncertain;
+        };
+        if !topic_id.is_zero() && !topic.id.is_zero() && topic.id != topic_id {
+            Presence::Replaced
+        } else if self.count(&id.topic) <= id.partition as usize {
+            Presence::Missing
+        } else if topic.error.is_some() {
+            Presence::Uncertain
+        } else {
+            Presence::Present
+        }
+    }
+
+    /// Records that a topic has replaced one whose metadata the client no longer has.
+    pub(crate) fn note_recreated(&mut self, name: &str) {
+        self.0
+            .get_mut(name)
+            .into_iter()
+            .for_each(Topic::note_recreated);
     }
 
     /// Applies one topic of a Metadata response.

@@ -22,7 +22,7 @@ use super::records::{Chunk, Slice, Stamps};
 use super::tracked::Tracked;
 use crate::backoff::Backoff;
 use crate::error::{Error, ErrorKind};
-use crate::limits::MAX_UNDONE;
+use crate::limits::{MAX_FORMER_PARTITIONS, MAX_UNDONE};
 use crate::metrics::Metrics;
 use crate::offsets::{Offset, Start, TopicPartition};
 
@@ -38,10 +38,20 @@ pub enum Rebalance {
     Lost(Vec<TopicPartition>),
 }
 
+/// How far the consumer has read a partition of the topic with this id.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Progress {
+    pub(super) topic_id: Uuid,
+    pub(super) position: Option<i64>,
+}
+
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) id: TopicPartition,
+    /// The topic to which all its offsets belong. It is zero until the metadata has the topic.
     pub(super) topic_id: Uuid,
+    /// The progress in the deleted topic of the same name, until the application seeks.
+    pub(super) predecessor: Option<Progress>,
     /// Identifies this period of ownership.
     pub(super) lease: u64,
     pub(super) stamps: Stamps,
@@ -99,6 +109,32 @@ impl Partition {
         let offset = |at: Option<Offset>| at.map(|it| it.offset);
         let position = offset(self.position);
         position.is_some() && position != self.committed && position != offset(self.origin)
+    }
+
+    fn progress(&self) -> Progress {
+        Progress {
+            topic_id: self.topic_id,
+            position: self.position.map(|at| at.offset),
+        }
+    }
+
+    /// Forgets all offsets of the deleted topic. The caller has to seek.
+    pub(super) fn replace_topic(&mut self, topic_id: Uuid) {
+        self.predecessor = Some(self.progress());
+        self.topic_id = topic_id;
+        self.undone.clear();
+        (self.committed, self.origin, self.end) = (None, None, None);
+        (self.watermarks, self.replica, self.ahead_since) = (None, None, None);
+    }
+
+    /// The topic of an offset that the application has computed. An offset that the consumer has
+    /// reached only in the deleted topic comes from one of that topic's records.
+    pub(super) fn topic_of(&self, offset: i64) -> Uuid {
+        let is_reached = offset <= self.position.map_or(0, |at| at.offset);
+        match self.predecessor {
+            Some(old) if !is_reached && Some(offset) <= old.position => old.topic_id,
+            _ => self.topic_id,
+        }
     }
 
     /// Ends the lookup.
@@ -165,6 +201,8 @@ pub(super) struct Backlog {
 pub(super) struct Assignment {
     pub(super) partitions: Tracked<Partition>,
     pub(super) slots: BTreeMap<TopicPartition, usize>,
+    /// The progress and the predecessor of each partition that was removed.
+    former: BTreeMap<TopicPartition, (Progress, Option<Progress>)>,
     /// Prefetched records, and errors in the order in which they occurred.
     ready: VecDeque<(usize, Result<Slice, Error>)>,
     /// The records that the application has taken and not finished.
@@ -175,7 +213,7 @@ pub(super) struct Assignment {
     /// Whether a partition was lost while the application held some of its records.
     pub(super) has_lost_records: bool,
     /// Whether the application has taken a record. Until then it may turn out to use transactions,
-    /// whose offsets a delayed automatic commit would overwrite.
+    /// which would have to wait for an automatic commit.
     has_returned_records: bool,
     pub(super) buffered_bytes: usize,
     /// The changes that the application has not taken yet, if it listens for them.
@@ -208,6 +246,7 @@ impl Assignment {
         let partition = Partition {
             id: id.clone(),
             topic_id: Uuid::ZERO,
+            predecessor: None,
             lease: self.clock,
             stamps: Stamps {
                 seek: self.clock,
@@ -245,6 +284,20 @@ impl Assignment {
         }
     }
 
+    /// Sets the topic id of a new partition. Returns whether it had another one when it was last
+    /// assigned.
+    pub(super) fn bind(&mut self, slot: usize, topic_id: Uuid) -> bool {
+        let partition = &mut self.partitions[slot];
+        assert!(partition.topic_id.is_zero(), "a partition is bound once");
+        partition.topic_id = topic_id;
+        let Some((last, before)) = self.former.remove(&partition.id) else {
+            return false;
+        };
+        let is_recreated = last.topic_id != topic_id;
+        partition.predecessor = if is_recreated { Some(last) } else { before };
+        is_recreated
+    }
+
     /// Removes partitions, and returns them.
     pub(super) fn remove(&mut self, matches: impl Fn(&Partition) -> bool) -> Vec<TopicPartition> {
         self.discard(&matches);
@@ -254,7 +307,15 @@ impl Assignment {
             .slots
             .extract_if(.., |_, slot| matches(&self.partitions[*slot]));
         let removed: Vec<_> = removed.collect();
-        for (_, slot) in &removed {
+        for (id, slot) in &removed {
+            let it = &self.partitions[*slot];
+            if !it.topic_id.is_zero() {
+                if MAX_FORMER_PARTITIONS <= self.former.len() {
+                    self.former.pop_first();
+                }
+                self.former
+                    .insert(id.clone(), (it.progress(), it.predecessor));
+            }
             self.partitions.remove(*slot);
         }
         removed.into_iter().map(|(id, _)| id).collect()

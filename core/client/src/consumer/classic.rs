@@ -140,6 +140,7 @@ impl Classic {
             member_id: self.member_id.clone(),
             instance_id: cx.config.consumer.instance_id.clone(),
             offsets: Vec::new(),
+            topic_ids: BTreeMap::new(),
         }
     }
 
@@ -166,6 +167,17 @@ impl Classic {
         self.reset(cx, assignment, None);
         self.member_id.clear();
         self.group.is_suspended = true;
+    }
+
+    /// Gives up all partitions, and then the member id.
+    pub(super) fn expire(
+        &mut self,
+        cx: &mut Context<'_>,
+        assignment: &mut Assignment,
+        reason: &str,
+    ) {
+        self.reset(cx, assignment, Some(reason));
+        self.state = State::Expired;
     }
 
     /// Gives up the generation and all partitions.
@@ -227,12 +239,8 @@ impl Classic {
                     .after_ms(cx.config.consumer.session_timeout_ms),
             )
         {
-            self.reset(
-                cx,
-                assignment,
-                Some("no heartbeat succeeded within session.timeout.ms"),
-            );
-            self.state = State::Expired;
+            let reason = "no heartbeat succeeded within session.timeout.ms";
+            self.expire(cx, assignment, reason);
         }
         if self.state == State::Stable {
             let mut topics = self.assigned_topics.iter();

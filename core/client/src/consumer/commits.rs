@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ottla_machine::{CollectBTree, plant};
 
 use super::Consumer;
-use super::committer::{Commit, lost_partition};
+use super::committer::{Commit, ReadOffset, lost_partition};
 use super::records::{Batch, Chunk, Slice};
 use crate::error::{Error, ErrorKind, Outcome, Recovery};
 use crate::limits::MAX_QUEUED_COMMITS;
@@ -80,9 +80,7 @@ impl Consumer {
         for (id, it) in offsets.collect_btree::<BTreeMap<_, _>>() {
             it.check()?;
             match self.owned(&id) {
-                Ok(partition) => commit
-                    .offsets
-                    .push((id.clone(), partition.lease, it.offset)),
+                Ok(partition) => commit.offsets.push(ReadOffset::new(partition, it.offset)),
                 Err(_) if self.is_subscribed() => commit.failure = Some(lost_partition()),
                 Err(error) => return Err(error),
             }
@@ -90,9 +88,13 @@ impl Consumer {
                 .metadata
                 .extend((!it.metadata.is_empty()).then_some((id, it.metadata)));
         }
-        for (id, _, at) in &commit.offsets {
-            // A later automatic commit must not go back to before this one.
+        for read in &commit.offsets {
+            let (id, at) = (&read.id, &read.at);
             let partition = &mut self.assignment.partitions[self.assignment.slots[id]];
+            if read.topic_id != partition.topic_id {
+                continue;
+            }
+            // A later automatic commit must not go back to before this one.
             if self.assignment.marks_records {
                 partition.undone = partition.undone.split_off(&at.offset);
             } else {
@@ -110,14 +112,27 @@ impl Consumer {
             .collect()
     }
 
-    /// The offsets after a batch, for a transaction to commit. From now on, the consumer makes no
-    /// automatic commits. Fails if a partition was lost or its position was moved in the meantime.
-    pub fn transaction_offsets(&mut self, batch: &Batch) -> Result<GroupOffsets, Error> {
+    /// Ends the automatic commits for good. Returns whether a transaction may begin: no earlier
+    /// commit can overwrite its offsets. A member whose commit got no response loses its partitions
+    /// for that, and joins with a new id.
+    pub fn prepare_transaction(&mut self) -> Result<bool, Error> {
         self.check_open()?;
-        if std::mem::take(&mut self.auto_commit) {
-            self.committer.cancel_automatic();
+        if !self.uses_transactions {
+            if !self.committer.is_settled() {
+                // If the partitions are lost, they must start again where they are now.
+                self.commit_finished(|_| true);
+            }
+            self.uses_transactions = true;
+            self.auto_commit = false;
             self.wants_turn = true;
         }
+        Ok(self.committer.is_settled())
+    }
+
+    /// The offsets after a batch, for a transaction to commit. Fails if a partition was lost or its
+    /// position was moved in the meantime.
+    pub fn transaction_offsets(&mut self, batch: &Batch) -> Result<GroupOffsets, Error> {
+        self.check_open()?;
         let group = self.group.as_ref().ok_or_else(|| {
             Error::invalid("a transaction can commit offsets only for a consumer with a group.id")
         })?;
@@ -131,7 +146,19 @@ impl Consumer {
         let claimed = offsets.iter().map(|(id, at)| (id.clone(), at.offset));
         self.assignment.claimed.extend(claimed);
         let offsets = offsets.into_iter().map(Into::into).collect();
-        Ok(group.offsets(self.instance_id.as_deref(), offsets))
+        Ok(self.with_topic_ids(group.offsets(self.instance_id.as_deref(), offsets)))
+    }
+
+    fn with_topic_ids(&self, mut all: GroupOffsets) -> GroupOffsets {
+        let ids = all.offsets.iter().filter_map(|it| {
+            let topic_id = self
+                .assignment
+                .get(&it.partition)?
+                .topic_of(it.offset.offset);
+            (!topic_id.is_zero()).then(|| (it.partition.clone(), topic_id))
+        });
+        all.topic_ids = ids.collect_btree();
+        all
     }
 
     /// A number that changes whenever the consumer gives up a partition, or `None` if it has lost
@@ -161,7 +188,7 @@ impl Consumer {
             .iter()
             .map(|it| (it.partition.clone(), it.offset.offset));
         self.assignment.claimed.extend(claimed);
-        Ok(all)
+        Ok(self.with_topic_ids(all))
     }
 
     /// Reads a batch again after its transaction has failed. If the transaction may have committed,

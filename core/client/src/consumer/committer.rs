@@ -3,31 +3,55 @@
 //! A commit that fails because of a rebalance is retried in the next generation or epoch, for the
 //! partitions that the consumer still owns. It never makes the consumer give up partitions: only a
 //! heartbeat does.
+//!
+//! Invariant: an offset is committed only for the topic in which it was read. The request has the
+//! topic's id. For a coordinator that takes only names, recent metadata has to confirm that id.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla_machine::{Time, sometimes};
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
+use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
-use super::assignment::Assignment;
+use super::assignment::{Assignment, Partition};
 use super::group::Group;
-use super::unknown_topic::UnknownTopic;
 use crate::backoff::Backoff;
-use crate::cluster::{Call, Lane, Response, owned};
+use crate::cluster::{Call, Lane, Presence, Response, owned};
 use crate::context::{Context, Outputs};
 use crate::error::{Error, Outcome, Recovery};
-use crate::offsets::{Offset, TopicPartition, by_topic};
+use crate::offsets::{Offset, TopicPartition, by_topic_and_id, listed};
 use crate::reply::{Reply, Ticket};
+
+const FIRST_WITH_MEMBER_EPOCH: i16 = 9;
+const FIRST_WITH_TOPIC_IDS: i16 = 10;
+
+/// An offset, with the topic and the lease under which its partition was read.
+#[derive(Debug)]
+pub(super) struct ReadOffset {
+    pub(super) id: TopicPartition,
+    pub(super) topic_id: Uuid,
+    lease: u64,
+    pub(super) at: Offset,
+}
+
+impl ReadOffset {
+    pub(super) fn new(partition: &Partition, at: Offset) -> ReadOffset {
+        ReadOffset {
+            id: partition.id.clone(),
+            topic_id: partition.topic_of(at.offset),
+            lease: partition.lease,
+            at,
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Commit {
-    /// Each offset with the lease under which the partition was read.
-    pub(super) offsets: Vec<(TopicPartition, u64, Offset)>,
+    pub(super) offsets: Vec<ReadOffset>,
     pub(super) metadata: BTreeMap<TopicPartition, String>,
     /// Whether the application waits for the result.
     pub(super) is_explicit: bool,
@@ -35,16 +59,48 @@ pub(super) struct Commit {
     pub(super) failure: Option<Error>,
     deadline: Option<Time>,
     may_be_written: bool,
-    unknown_topic: Option<UnknownTopic>,
 }
 
 impl Commit {
-    pub(super) fn new(offsets: Vec<(TopicPartition, u64, Offset)>, is_explicit: bool) -> Commit {
+    pub(super) fn new(offsets: Vec<ReadOffset>, is_explicit: bool) -> Commit {
         Commit {
             offsets,
             is_explicit,
             ..Commit::default()
         }
+    }
+
+    fn has_topic_ids(&self) -> bool {
+        self.offsets.iter().all(|it| !it.topic_id.is_zero())
+    }
+
+    /// Drops the offsets of topics that have been replaced: no consumer can read their records
+    /// again. Returns whether the metadata is certain of all topics. Fails if a partition is
+    /// missing, and `is_rejected` because the coordinator does not know a topic either.
+    fn check_topics(&mut self, cx: &mut Context<'_>, is_rejected: bool) -> Result<bool, Error> {
+        let (mut is_certain, mut missing) = (true, None);
+        let replaced = self.offsets.extract_if(.., |it| {
+            let presence = cx.cluster.presence(cx.now, &it.id, it.topic_id);
+            is_certain &= presence != Presence::Uncertain;
+            if presence == Presence::Missing {
+                missing = Some(it.id.clone());
+            }
+            presence == Presence::Replaced
+        });
+        let replaced: Vec<_> = replaced.map(|it| it.id).collect();
+        if !replaced.is_empty() {
+            sometimes!(cx.fx, "a commit dropped the offset of a recreated topic");
+            let partitions = listed(replaced.iter());
+            cx.info(format!(
+                "not committing {partitions}, because the topic was recreated"
+            ));
+        }
+        let Some(id) = missing.filter(|_| is_rejected) else {
+            return Ok(is_certain);
+        };
+        let what = format!("cannot commit the offset of {id}");
+        let error = Error::kafka(&what, ErrorCode::UnknownTopicOrPartition.code(), None);
+        Err(error.with_recovery(Recovery::Fatal))
     }
 }
 
@@ -57,6 +113,8 @@ pub(super) struct Committer {
     pub(super) backoff: Backoff,
     /// The result of the last automatic commit.
     pub(super) last_failure: Option<Error>,
+    /// The member id of the last request that got no response, and may therefore still arrive.
+    pub(super) unanswered: Option<String>,
 }
 
 /// The error for offsets of a partition that now belongs to another member.
@@ -87,20 +145,24 @@ impl Committer {
             return;
         };
         let is_replaced = |id: &TopicPartition| {
-            let found = commit.offsets.binary_search_by(|it| it.0.cmp(id));
+            let found = commit.offsets.binary_search_by(|it| it.id.cmp(id));
             found.is_ok()
         };
-        last.offsets.retain(|it| !is_replaced(&it.0));
+        last.offsets.retain(|it| !is_replaced(&it.id));
         last.metadata.retain(|id, _| !is_replaced(id));
         last.offsets.append(&mut commit.offsets);
         last.metadata.append(&mut commit.metadata);
         last.failure = last.failure.take().or(commit.failure);
     }
 
-    /// Stops sending and retrying the automatic commits that are queued.
-    pub(super) fn cancel_automatic(&mut self) {
-        let automatic = self.queue.iter_mut().filter(|it| !it.is_explicit);
-        automatic.for_each(|it| it.offsets.clear());
+    /// Whether no commit can reach the coordinator from now on.
+    pub(super) fn is_settled(&self) -> bool {
+        self.queue.is_empty() && self.unanswered.is_none()
+    }
+
+    pub(super) fn uses(&self, topic: &str) -> bool {
+        let mut offsets = self.queue.iter().flat_map(|it| &it.offsets);
+        offsets.any(|it| *it.id.topic == *topic)
     }
 
     /// The number of the last queued commit.
@@ -136,7 +198,7 @@ impl Committer {
             let checks_leases = group.is_subscribed();
             commit
                 .offsets
-                .retain(|(id, lease, _)| !checks_leases || is_owned(id, *lease));
+                .retain(|it| !checks_leases || is_owned(&it.id, it.lease));
             if commit.offsets.len() < count {
                 commit.failure = Some(lost_partition());
             }
@@ -154,11 +216,8 @@ impl Committer {
             } else if !cx.is_due(self.backoff.until) {
                 return;
             } else {
-                let coordinator = match commit.unknown_topic.as_mut().map(|it| it.may_retry(cx)) {
-                    None | Some(Ok(true)) => cx.cluster.coordinator(&group.key),
-                    Some(waits_or_fails) => waits_or_fails.map(|_| None),
-                };
-                match coordinator {
+                match self.destination(cx, group) {
+                    Ok(_) if self.queue[0].offsets.is_empty() => Ok(()),
                     Ok(Some(node)) => return self.send(cx, group, node),
                     Ok(None) => return,
                     Err(error) => Err(error),
@@ -168,15 +227,32 @@ impl Committer {
         }
     }
 
+    /// The coordinator, once the first commit may be sent to it.
+    fn destination(&mut self, cx: &mut Context<'_>, group: &Group) -> Result<Option<i32>, Error> {
+        let Some(node) = cx.cluster.coordinator(&group.key)? else {
+            return Ok(None);
+        };
+        let commit = &mut self.queue[0];
+        let is_by_id = commit.has_topic_ids()
+            && (cx.cluster).coordinator_supports(node, ApiKey::OffsetCommit, FIRST_WITH_TOPIC_IDS);
+        // Either the coordinator's metadata lags behind the client's, or a topic has been deleted.
+        let is_rejected = (self.backoff.cause.as_ref()).is_some_and(Error::is_unknown_topic);
+        if is_by_id && !is_rejected {
+            return Ok(Some(node));
+        }
+        Ok(commit.check_topics(cx, is_rejected)?.then_some(node))
+    }
+
     fn send(&mut self, cx: &mut Context<'_>, group: &Group, node: i32) {
-        let partitions = self.queue[0].offsets.iter().map(|(id, _, at)| {
+        let partitions = self.queue[0].offsets.iter().map(|it| {
+            let (id, at) = (&it.id, it.at);
             let entry = OffsetCommitRequestPartition {
                 partition_index: id.partition,
                 committed_offset: at.offset,
                 committed_leader_epoch: at.leader_epoch,
                 committed_metadata: Some(owned(self.queue[0].metadata.get(id).map_or("", |it| it))),
             };
-            (id, entry)
+            (id, it.topic_id, entry)
         });
         let member = group.offsets(cx.config.consumer.instance_id.as_deref(), Vec::new());
         let request = OffsetCommitRequest {
@@ -184,18 +260,25 @@ impl Committer {
             generation_id_or_member_epoch: member.generation,
             member_id: member.member_id.into(),
             group_instance_id: member.instance_id.map(Into::into),
-            topics: by_topic(partitions, |name, partitions| OffsetCommitRequestTopic {
-                name: name.into(),
-                partitions,
-                ..OffsetCommitRequestTopic::default()
+            topics: by_topic_and_id(partitions, |name, topic_id, partitions| {
+                OffsetCommitRequestTopic {
+                    name: name.into(),
+                    topic_id,
+                    partitions,
+                }
             }),
             ..OffsetCommitRequest::default()
         };
         let timeout_ms = cx.config.request_timeout_ms.min(cx.config.api_timeout_ms);
-        let mut call = Call::new(request, timeout_ms);
-        if group.has_member_epoch() {
-            call = call.versions(9..=9);
-        }
+        let oldest = match group.has_member_epoch() {
+            true => FIRST_WITH_MEMBER_EPOCH,
+            false => 7,
+        };
+        let newest = match self.queue[0].has_topic_ids() {
+            true => FIRST_WITH_TOPIC_IDS,
+            false => FIRST_WITH_TOPIC_IDS - 1,
+        };
+        let call = Call::new(request, timeout_ms).versions(oldest..=newest);
         cx.cluster.network.call(node, Lane::Coordinator, call);
         sometimes!(cx.fx, "a consumer sent OffsetCommit");
         self.is_in_flight = true;
@@ -210,15 +293,20 @@ impl Committer {
     ) {
         assert!(self.is_in_flight, "a response has a request");
         self.is_in_flight = false;
+        if (response.body.as_ref()).is_err_and(|it| it.outcome() == Outcome::Unknown) {
+            self.unanswered = Some(group.identity().1.to_owned());
+        }
         let commit = &mut self.queue[0];
         let Err(error) = result(response, commit) else {
-            for (id, lease, at) in &commit.offsets {
+            for read in &commit.offsets {
                 let partition = assignment
                     .slots
-                    .get(id)
+                    .get(&read.id)
                     .map(|slot| &mut assignment.partitions[*slot]);
-                if let Some(partition) = partition.filter(|it| it.lease == *lease) {
-                    partition.committed = Some(at.offset);
+                if let Some(partition) = partition
+                    && (partition.lease, partition.topic_id) == (read.lease, read.topic_id)
+                {
+                    partition.committed = Some(read.at.offset);
                 }
             }
             return self.end(cx, assignment, Ok(()));
@@ -227,16 +315,10 @@ impl Committer {
             .on_coordinator_error(&group.key, response.node, &error);
         // The group is deleted if it has lost all members, including this one.
         let is_outdated = error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound);
-        let is_unknown = error.is(ErrorCode::UnknownTopicOrPartition);
-        if is_unknown && commit.unknown_topic.is_none() {
-            let partitions = commit.offsets.iter().map(|(id, ..)| id);
-            commit.unknown_topic = UnknownTopic::new(cx, partitions, &error);
-        }
-        let is_deleted = is_unknown && commit.unknown_topic.is_none();
         if is_outdated && group.is_subscribed() {
             group.check_membership();
             cx.back_off(&mut self.backoff, error);
-        } else if error.is_retriable() && !is_deleted {
+        } else if error.is_retriable() {
             cx.back_off(&mut self.backoff, error);
         } else if error.is_rebalance() {
             let error = error.within(
@@ -312,9 +394,13 @@ fn result(response: &Response, commit: &mut Commit) -> Result<(), Error> {
     for topic in &decoded.topics {
         for entry in &topic.partitions {
             let what = || {
+                // The response has either the topic's name or its id.
+                let mut sent = commit.offsets.iter().filter(|_| topic.name.is_empty());
+                let sent = sent.find(|it| it.topic_id == topic.topic_id);
+                let name = sent.map_or(&*topic.name, |it| &it.id.topic);
                 format!(
-                    "cannot commit the offset of {}-{}",
-                    topic.name, entry.partition_index
+                    "cannot commit the offset of {name}-{}",
+                    entry.partition_index
                 )
             };
             let checked = Error::check(entry.error_code, None, what);

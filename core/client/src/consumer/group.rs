@@ -4,10 +4,11 @@
 //! With `group.protocol=auto`, the member starts with the consumer protocol. It changes to the
 //! classic one for good if the group has classic members, or if the coordinator rejects it.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use ottla_machine::{Rng, quoted};
+use ottla_machine::{Rng, quoted, sometimes};
 
 use super::assignment::Assignment;
 use super::classic::Classic;
@@ -138,6 +139,7 @@ impl Group {
             member_id: member_id.into(),
             instance_id: instance_id.map(String::from),
             offsets,
+            topic_ids: BTreeMap::new(),
         }
     }
 
@@ -164,6 +166,20 @@ impl Group {
         match self {
             Group::Classic(it) => it.check_membership(),
             Group::Modern(it) => it.heartbeats.send_full(),
+        }
+    }
+
+    /// Makes the coordinator reject all requests with this member id, if the member still has it.
+    /// The member loses its partitions, and joins with a new id.
+    pub(super) fn fence(&mut self, cx: &mut Context<'_>, assignment: &mut Assignment, id: &str) {
+        if id.is_empty() || id != self.identity().1 {
+            return;
+        }
+        sometimes!(cx.fx, "a member fenced its own commit before a transaction");
+        let reason = "a commit got no response, and could overwrite the offsets of a transaction";
+        match self {
+            Group::Classic(it) => it.expire(cx, assignment, reason),
+            Group::Modern(it) => it.reset(cx, assignment, Some(reason)),
         }
     }
 

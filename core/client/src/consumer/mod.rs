@@ -21,11 +21,13 @@ mod heartbeats;
 mod indexer;
 mod membership;
 mod modern;
+mod offset_fetch;
 mod positions;
 mod prefetch;
 mod processing;
 mod rebalances;
 mod records;
+mod recreation;
 mod scheduler;
 mod share;
 mod subscriptions;
@@ -33,7 +35,6 @@ mod survey;
 mod topic_errors;
 mod tracked;
 mod turn;
-mod unknown_topic;
 mod wanted;
 mod watchdog;
 
@@ -56,13 +57,14 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::offsets::{Start, TopicPartition, check_topic};
 use assignment::{Assignment, Partition};
-use committer::{Commit, Committer};
+use committer::{Commit, Committer, ReadOffset};
 use discovery::Discovery;
 use fetcher::Fetcher;
 use group::Group;
 use membership::Subscription;
 use positions::Positions;
 use prefetch::Prefetch;
+use recreation::Recreations;
 use scheduler::Scheduler;
 use topic_errors::TopicErrors;
 use watchdog::Watchdog;
@@ -81,6 +83,7 @@ pub enum Polled<T> {
 pub struct Consumer {
     assignment: Assignment,
     positions: Positions,
+    recreations: Recreations,
     fetcher: Fetcher,
     committer: Committer,
     group: Option<Group>,
@@ -98,6 +101,8 @@ pub struct Consumer {
     draining_since: Option<Time>,
     instance_id: Option<String>,
     auto_commit: bool,
+    /// Whether transactions commit its offsets.
+    uses_transactions: bool,
     commit_at: Option<Time>,
     renewed_at: Time,
     /// Whether the application has polled since the last turn.
@@ -140,11 +145,13 @@ impl Consumer {
             watchdog: Watchdog::default(),
             draining_since: None,
             positions: Positions::default(),
+            recreations: Recreations::default(),
             fetcher: Fetcher::default(),
             committer: Committer::default(),
             group: (consumer.group.clone()).map(|name| Group::new(name, consumer, rng)),
             instance_id: consumer.instance_id.clone(),
             auto_commit: consumer.auto_commit && consumer.group.is_some(),
+            uses_transactions: false,
             commit_at: None,
             renewed_at: Time::ZERO,
             has_polled: false,
@@ -258,6 +265,7 @@ impl Consumer {
         for id in targets.keys() {
             let partition = &mut self.assignment.partitions[self.assignment.slots[id]];
             partition.finished = partition.position;
+            partition.predecessor = None;
         }
         Ok(())
     }
@@ -434,7 +442,7 @@ impl Consumer {
         let partitions = self.assignment.partitions.iter().map(|(_, it)| it);
         let partitions = partitions.filter(|it| commits && matches(it));
         let offsets: Vec<_> = partitions
-            .filter_map(|it| Some((it.id.clone(), it.lease, it.uncommitted()?)))
+            .filter_map(|it| Some(ReadOffset::new(it, it.uncommitted()?)))
             .collect();
         match offsets.is_empty() {
             true => self.committer.last(),

@@ -162,7 +162,12 @@ impl Modern {
     }
 
     /// Gives up the epoch and all partitions.
-    fn reset(&mut self, cx: &mut Context<'_>, assignment: &mut Assignment, reason: Option<&str>) {
+    pub(super) fn reset(
+        &mut self,
+        cx: &mut Context<'_>,
+        assignment: &mut Assignment,
+        reason: Option<&str>,
+    ) {
         self.group.lose_partitions(cx, assignment, reason);
         if 0 < self.heartbeats.epoch {
             self.heartbeats.renew_id();

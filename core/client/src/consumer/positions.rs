@@ -5,21 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_machine::{CollectBTree, plant, sometimes};
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use ottla_protocol::messages::{
-    ListOffsetsRequest, ListOffsetsResponse, OffsetFetchRequest, OffsetFetchResponse,
-};
+use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
 use super::assignment::{Assignment, Partition};
+use super::offset_fetch::{CommittedOffsets, FIRST_WITH_TOPIC_IDS, OffsetFetch};
 use super::records::Stamps;
-use crate::cluster::{Call, Key, Lane, Response, owned};
+use crate::cluster::{Call, Key, Lane, Response};
 use crate::config::Reset;
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::ERROR_BACKOFF_MS;
-use crate::offsets::{Offset, Start, TopicPartition, by_topic, listed};
+use crate::offsets::{Start, TopicPartition, by_topic};
 
 type Asked = Vec<(TopicPartition, Stamps)>;
 
@@ -29,17 +27,10 @@ pub(super) struct Positions {
     committed: Option<Asked>,
     /// The partitions of the ListOffsets request in flight, by broker.
     listed: BTreeMap<i32, Asked>,
-    metadata_version: u64,
 }
 
 impl Positions {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, assignment: &mut Assignment) {
-        if self.metadata_version != cx.cluster.version {
-            self.metadata_version = cx.cluster.version;
-            // Any topic id or leader may have changed.
-            assignment.partitions.mark_all();
-        }
-        restart_recreated(cx, assignment);
         let (mut committed, mut failed) = (Vec::new(), Vec::new());
         let mut lookups: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         assignment.partitions.for_each_marked(|slot, it| {
@@ -51,7 +42,13 @@ impl Positions {
             }
             if it.start == Some(Start::Committed) {
                 cx.cluster.watch(&it.id.topic);
-                committed.push((it.id.clone(), it.stamps));
+                // The request needs the topic's id.
+                match cx.cluster.topics.get(&it.id.topic) {
+                    Some(topic) if topic.is_looked_up() => {
+                        committed.push((it.id.clone(), it.stamps))
+                    }
+                    _ => cx.cluster.keep_refreshing(),
+                }
             } else if let Some(leader) = cx.cluster.leader(&it.id).filter(|_| it.start.is_some()) {
                 let entry = ListOffsetsPartition {
                     partition_index: it.id.partition,
@@ -92,19 +89,15 @@ impl Positions {
             Ok(None) => return,
             Err(error) => return fail(cx, assignment, assignment.slots[&asked[0].0], error),
         };
-        let partitions = asked.iter().map(|(id, _)| (id, id.partition));
-        let request = OffsetFetchRequest {
-            group_id: owned(&group),
-            topics: Some(by_topic(partitions, |name, partition_indexes| {
-                OffsetFetchRequestTopic {
-                    name: name.into(),
-                    partition_indexes,
-                }
-            })),
-            // Without this, the offsets of a transaction that is still committing would be missed.
-            require_stable: true,
-            groups: Vec::new(),
-        };
+        let topic_id = |id| assignment.partitions[assignment.slots[id]].topic_id;
+        let partitions = asked.iter().map(|(id, _)| (id.clone(), topic_id(id)));
+        let partitions: Vec<_> = partitions.collect();
+        let is_by_id = partitions.iter().all(|(_, topic_id)| !topic_id.is_zero())
+            && (cx.cluster).coordinator_supports(node, ApiKey::OffsetFetch, FIRST_WITH_TOPIC_IDS);
+        if !is_by_id && !cx.cluster.has_recent_metadata(cx.now) {
+            return;
+        }
+        let request = OffsetFetch { group, partitions };
         let call = Call::new(request, cx.config.request_timeout_ms);
         cx.cluster.network.call(node, Lane::Coordinator, call);
         sometimes!(cx.fx, "a consumer sent OffsetFetch");
@@ -140,31 +133,20 @@ impl Positions {
         response: &Response,
     ) {
         let what = |id: &TopicPartition| format!("cannot fetch the committed offset of {id}");
-        let decoded = response.decode(OffsetFetchResponse::decode);
-        let topics = decoded.iter().flat_map(|it| &it.topics);
-        let entries: BTreeMap<_, _> = topics
-            .flat_map(|topic| {
-                topic
-                    .partitions
-                    .iter()
-                    .map(move |it| ((&*topic.name, it.partition_index), it))
-            })
-            .collect_btree();
+        let decoded = CommittedOffsets::decode(response);
         for (id, stamps) in self.committed.take().unwrap_or_default() {
+            let topic_id = assignment.get(&id).map_or(Uuid::ZERO, |it| it.topic_id);
             let result = decoded.as_ref().map_err(Error::clone).and_then(|it| {
                 Error::check(it.error_code, None, || what(&id))?;
-                let entry = entries
-                    .get(&(&*id.topic, id.partition))
-                    .ok_or_else(|| missing(&what(&id)))?;
-                Error::check(entry.error_code, None, || what(&id))?;
-                Ok(Offset {
-                    offset: entry.committed_offset,
-                    leader_epoch: entry.committed_leader_epoch,
-                })
+                let (code, at) = it.get(&id, topic_id).ok_or_else(|| missing(&what(&id)))?;
+                Error::check(code, None, || what(&id)).map(|()| at)
             });
             if let (Err(error), Some(group)) = (&result, &cx.config.consumer.group) {
                 cx.cluster
                     .on_coordinator_error(&Key::Group(group.clone()), response.node, error);
+                if error.is_unknown_topic() {
+                    cx.cluster.refresh();
+                }
             }
             let Some(slot) = assignment.current(&id, stamps) else {
                 continue;
@@ -259,7 +241,9 @@ fn reset(cx: &Context<'_>, partition: &mut Partition) -> Result<(), Error> {
         partition.resolve(at);
         return Ok(());
     }
+    let topic = cx.cluster.topics.get(&partition.id.topic);
     partition.start = Some(match cx.config.consumer.reset {
+        _ if topic.is_some_and(|it| it.is_recreated) => Start::Earliest,
         Reset::Default | Reset::Earliest => Start::Earliest,
         Reset::Latest => Start::Latest,
         Reset::None => {
@@ -293,31 +277,5 @@ fn timestamp(cx: &Context<'_>, partition: &Partition) -> i64 {
         Some(Start::Timestamp(ms)) => partition.fallback.map_or(-1, |_| ms),
         Some(Start::Latest) if !(partition.is_reset && is_new) => -1,
         _ => -2,
-    }
-}
-
-/// Reads a topic from its start if it has been deleted and created again.
-fn restart_recreated(cx: &mut Context<'_>, assignment: &mut Assignment) {
-    let mut recreated = BTreeMap::new();
-    assignment.partitions.for_each_marked(|_, it| {
-        let Some(topic) = cx
-            .cluster
-            .topics
-            .get(&it.id.topic)
-            .filter(|topic| topic.id != it.topic_id)
-        else {
-            return;
-        };
-        if !std::mem::replace(&mut it.topic_id, topic.id).is_zero() {
-            it.committed = None;
-            recreated.insert(it.id.clone(), Start::Earliest);
-        }
-    });
-    if !recreated.is_empty() {
-        let partitions = listed(recreated.keys());
-        cx.warn(format!(
-            "reading {partitions} from the start, because the topic was recreated"
-        ));
-        assignment.seek(&recreated);
     }
 }

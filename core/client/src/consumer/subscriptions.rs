@@ -150,15 +150,16 @@ impl Consumer {
             cx.cluster.keep_refreshing();
         }
         let known = &cx.cluster.topics;
-        let is_known = |name| {
-            known
-                .get(name)
-                .is_some_and(|it| it.error.is_some() || !it.leaders.is_empty())
-        };
+        let is_known = |name| known.get(name).is_some_and(|it| it.is_looked_up());
         if self.followed == Some(cx.cluster.version) || !topics.iter().all(|it| is_known(it)) {
             return;
         }
         self.followed = Some(cx.cluster.version);
+        // A recreated topic may have fewer partitions.
+        let removed = (self.assignment)
+            .remove(|it| (1..=it.id.partition as usize).contains(&known.count(&it.id.topic)));
+        self.assignment.metrics.partitions_revoked += removed.len() as u64;
+        self.assignment.announce(removed, Rebalance::Revoked);
         let all = topics.iter().flat_map(|name| {
             (0..known.count(name) as i32).map(|index| TopicPartition::new(name.clone(), index))
         });

@@ -48,6 +48,13 @@ impl Consumer {
         self.finish_unsubscribing(cx);
         if let Some(group) = &mut self.group {
             self.committer.poll(cx, &mut self.assignment, group);
+            if self.uses_transactions
+                && self.committer.len() == 0
+                && let Some(member_id) = self.committer.unanswered.take()
+            {
+                group.fence(cx, &mut self.assignment, &member_id);
+                cx.notify();
+            }
             if has_stalled {
                 cx.warn("leaving the group, because the application has taken no records for max.poll.interval.ms".into());
                 group.leave(cx, &mut self.assignment, "max.poll.interval.ms has passed");
@@ -71,6 +78,7 @@ impl Consumer {
             return Vec::new();
         }
         self.follow_subscription(cx);
+        self.follow_recreations(cx);
         self.poll_processing(cx);
         let assigned = self.assignment.slots.keys().map(|id| &id.topic);
         let subscribed = self.group.iter().flat_map(|group| group.topics());
@@ -80,6 +88,16 @@ impl Consumer {
         }
         self.positions.poll(cx, &mut self.assignment);
         self.fetcher.poll(cx, &mut self.assignment)
+    }
+
+    fn follow_recreations(&mut self, cx: &mut Context<'_>) {
+        if self.is_subscribed() {
+            return self.recreations.revoke(cx, &mut self.assignment);
+        }
+        // The scheduler tells the old records from the new ones by itself.
+        let awaits_marks = !self.scheduler.is_active();
+        (self.recreations).restart(cx, &mut self.assignment, awaits_marks);
+        self.awaits_poll |= self.recreations.is_waiting();
     }
 
     fn poll_processing(&mut self, cx: &mut Context<'_>) {
@@ -267,6 +285,7 @@ impl Consumer {
                 .as_ref()
                 .is_some_and(|it| it.topics.contains(topic))
             || self.group.as_ref().is_some_and(|it| it.uses(topic))
+            || self.committer.uses(topic)
     }
 
     pub(crate) fn status(&self, cluster: &Cluster) -> Status {

@@ -203,6 +203,7 @@ impl Producer {
 
     pub(crate) fn retains(&mut self, topic: &str) -> bool {
         self.records.retains(topic)
+            || matches!(&self.session, Session::Transactional(it) if it.uses(topic))
     }
 
     pub(crate) fn on_response(&mut self, cx: &mut Context<'_>, response: &Response) {

@@ -27,9 +27,9 @@ use ottla_machine::{plant, quoted, sometimes};
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::queue::{Identity, Queue};
-use super::transaction_requests::{self as requests, Step};
+use super::transaction_requests::{self as requests, FIRST_WITH_TOPIC_IDS, Step};
 use crate::backoff::Backoff;
-use crate::cluster::{Cluster, Key, Lane, Response};
+use crate::cluster::{Cluster, Key, Lane, Presence, Response};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind, Outcome, Recovery};
 use crate::offsets::{GroupOffsets, TopicPartition};
@@ -147,6 +147,12 @@ impl Transactions {
         self.fatal
             .as_ref()
             .or(result.and_then(|it| it.as_ref().err()))
+    }
+
+    /// Whether the transaction has yet to commit offsets of a topic.
+    pub(super) fn uses(&self, topic: &str) -> bool {
+        let mut all = self.current.offsets.iter().flat_map(|it| &it.offsets);
+        self.phase == Phase::Preparing && all.any(|it| *it.partition.topic == *topic)
     }
 
     pub(super) fn is_held(&self) -> bool {
@@ -312,7 +318,7 @@ impl Transactions {
             Step::CommitOffsets(offsets) => Key::Group(offsets.group.clone()),
             _ => Key::Transaction(self.id.clone()),
         };
-        match cx.cluster.coordinator(&key) {
+        match self.destination(cx, &key, &step) {
             Ok(Some(node)) => {
                 let call = requests::call(cx.config, &self.id, self.identity, self.is_v2, &step);
                 cx.cluster.network.call(node, Lane::Coordinator, call);
@@ -329,6 +335,51 @@ impl Transactions {
                 cx.request_turn();
             }
         }
+    }
+
+    /// The coordinator, once the step may be sent to it. Fails if the transaction has offsets of a
+    /// deleted topic, which must not be committed for a new one with the same name.
+    fn destination(
+        &self,
+        cx: &mut Context<'_>,
+        key: &Key,
+        step: &Step,
+    ) -> Result<Option<i32>, Error> {
+        let node = cx.cluster.coordinator(key)?;
+        let (Some(node), Step::CommitOffsets(offsets)) = (node, step) else {
+            return Ok(node);
+        };
+        let is_by_id = self.is_v2
+            && offsets.has_topic_ids()
+            && (cx.cluster).coordinator_supports(
+                node,
+                ApiKey::TxnOffsetCommit,
+                FIRST_WITH_TOPIC_IDS,
+            );
+        let is_rejected = (self.backoff.cause.as_ref()).is_some_and(Error::is_unknown_topic);
+        if is_by_id && !is_rejected {
+            return Ok(Some(node));
+        }
+        let mut is_certain = true;
+        for (id, topic_id) in &offsets.topic_ids {
+            match cx.cluster.presence(cx.now, id, *topic_id) {
+                Presence::Present => {}
+                Presence::Uncertain => is_certain = false,
+                // The coordinator reports why.
+                Presence::Missing if !is_rejected => {}
+                Presence::Missing | Presence::Replaced => {
+                    // As after a rebalance, the consumer has lost the partition, and can continue.
+                    let what = format!("cannot commit the offset of {id}");
+                    let code = ErrorCode::IllegalGeneration.code();
+                    return Err(Error::kafka(
+                        &what,
+                        code,
+                        Some("its topic has been deleted"),
+                    ));
+                }
+            }
+        }
+        Ok(is_certain.then_some(node))
     }
 
     fn next_step(&mut self, cx: &mut Context<'_>, is_flushed: bool) -> Option<Step> {

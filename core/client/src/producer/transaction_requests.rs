@@ -1,19 +1,23 @@
 //! The requests of a transactional producer to its coordinators, and their responses.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use ottla_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use ottla_protocol::messages::*;
+use ottla_protocol::{ErrorCode, Uuid};
 
 use super::queue::Identity;
 use crate::cluster::{Call, Response, owned};
 use crate::config::Config;
 use crate::error::Error;
-use crate::offsets::{GroupOffsets, TopicPartition, by_topic};
+use crate::offsets::{GroupOffsets, TopicPartition, by_topic, by_topic_and_id};
+
+/// The first version of TxnOffsetCommit with topic ids. It implies transaction version 2.
+pub(super) const FIRST_WITH_TOPIC_IDS: i16 = 6;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -81,7 +85,7 @@ pub(super) fn call(
                 producer_epoch,
                 ..offset_commit(offsets)
             };
-            Call::new(request, timeout_ms).versions(if is_v2 { 5..=5 } else { 3..=4 })
+            Call::new(request, timeout_ms).versions(offset_commit_versions(offsets, is_v2))
         }
         &Step::End(committed) => {
             let request = EndTxnRequest {
@@ -95,6 +99,14 @@ pub(super) fn call(
     }
 }
 
+fn offset_commit_versions(offsets: &GroupOffsets, is_v2: bool) -> RangeInclusive<i16> {
+    match (is_v2, offsets.has_topic_ids()) {
+        (true, true) => 5..=FIRST_WITH_TOPIC_IDS,
+        (true, false) => 5..=5,
+        (false, _) => 3..=4,
+    }
+}
+
 fn offset_commit(offsets: &GroupOffsets) -> TxnOffsetCommitRequest<'static> {
     let partitions = offsets.offsets.iter().map(|it| {
         let (id, at) = (&it.partition, it.offset);
@@ -104,17 +116,20 @@ fn offset_commit(offsets: &GroupOffsets) -> TxnOffsetCommitRequest<'static> {
             committed_leader_epoch: at.leader_epoch,
             committed_metadata: Some(owned(&it.metadata)),
         };
-        (id, entry)
+        let topic_id = offsets.topic_ids.get(id).copied();
+        (id, topic_id.unwrap_or(Uuid::ZERO), entry)
     });
     TxnOffsetCommitRequest {
         group_id: owned(&offsets.group),
         generation_id_or_member_epoch: offsets.generation,
         member_id: owned(&offsets.member_id),
         group_instance_id: offsets.instance_id.as_deref().map(owned),
-        topics: by_topic(partitions, |name, partitions| TxnOffsetCommitRequestTopic {
-            name: name.into(),
-            partitions,
-            ..TxnOffsetCommitRequestTopic::default()
+        topics: by_topic_and_id(partitions, |name, topic_id, partitions| {
+            TxnOffsetCommitRequestTopic {
+                name: name.into(),
+                topic_id,
+                partitions,
+            }
         }),
         ..TxnOffsetCommitRequest::default()
     }
@@ -159,6 +174,11 @@ pub(super) fn result(response: &Response, step: &Step) -> Result<Option<Identity
                 .flat_map(|it| &it.partitions)
                 .map(|it| it.error_code);
             let code = worst(codes).ok_or_else(|| body.incomplete())?;
+            let code = match ErrorCode::from_code(code) {
+                // Version 6 reports that the group has lost all members, including this one.
+                Some(ErrorCode::GroupIdNotFound) => ErrorCode::IllegalGeneration.code(),
+                _ => code,
+            };
             check(code, "cannot commit offsets in the transaction").map(|()| None)
         }
         Step::End(_) => {

@@ -132,33 +132,6 @@ fn commit_waits_for_a_lagging_coordinator_but_not_for_a_deleted_topic() -> Outco
 }
 
 #[test]
-fn retried_commit_does_not_reach_a_recreated_topic() -> Outcome {
-    let broker = Broker::builder().topic("t", 1).start()?;
-    fill(&broker, 0, &numbers(1));
-    let consumer = Consumer::builder(broker.bootstrap())
-        .set("group.id", "g")
-        .build()?;
-    consumer.assign([(TopicPartition::new("t", 0), Start::Earliest)])?;
-    read(&consumer, 1);
-    let (admin, unknown) = (
-        Admin::builder(broker.bootstrap()).build()?,
-        "UNKNOWN_TOPIC_OR_PARTITION",
-    );
-    broker.refuse("OffsetCommit", unknown, Requests::all())?;
-    let commit = consumer.commit();
-    until("a rejected commit", || {
-        let requests = consumer.metrics().unwrap().requests;
-        requests
-            .get("OffsetCommit")
-            .is_some_and(|it| 0 < it.latency.count)
-    });
-    admin.run(DeleteTopic { topic: "t".into() }).wait()?;
-    admin.run(CreateTopic::new("t", 1)).wait()?;
-    assert_eq!(commit.wait().unwrap_err().code(), Some(unknown));
-    Ok(())
-}
-
-#[test]
 fn static_member_keeps_its_partitions_and_fences_its_predecessor() -> Outcome {
     let broker = Broker::builder().topic("t", 2).topic("more", 1).start()?;
     let join = |topics: &[&str]| {

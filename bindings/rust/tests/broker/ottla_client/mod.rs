@@ -6,6 +6,7 @@ mod consumer_protocol;
 mod guide;
 mod processing;
 mod producer;
+mod recreated_topics;
 mod scenarios;
 mod security;
 mod share_consumer;

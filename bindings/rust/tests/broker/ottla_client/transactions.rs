@@ -3,10 +3,10 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use ottla::client::{self, Blocking, Consumer, Ended, Producer, Recovery};
+use ottla::client::{self, Blocking, Consumer, Ended, Producer, Recovery, Start, TopicPartition};
 use ottla::{Broker, Message, RecordState, Requests};
 
-use super::{Outcome, batch, member, numbers, producer, until, values};
+use super::{Outcome, TIMEOUT, batch, member, numbers, offsets, producer, until, values};
 
 fn committed(broker: &Broker) -> Vec<String> {
     let records = broker.read("out").unwrap().map(Result::unwrap);
@@ -131,5 +131,49 @@ fn next_transaction_waits_until_the_last_one_has_read_its_result() -> Outcome {
     assert!(Blocking::wait_for(begin.as_mut(), Duration::ZERO).is_pending());
     assert_eq!(commit.wait()?, Ended::Committed);
     begin.wait()?;
+    Ok(())
+}
+
+/// A consumer that has skipped two inputs, and commits that position automatically.
+fn skipping(broker: &Broker, protocol: &str) -> Result<Consumer, client::Error> {
+    let builder = member(broker, "in").set("group.protocol", protocol);
+    let consumer = builder.set("auto.commit.interval.ms", 1).build()?;
+    consumer.ready(TIMEOUT).wait()?;
+    consumer.seek(&TopicPartition::new("in", 0), Start::Offset(2))?;
+    Ok(consumer)
+}
+
+#[test]
+fn first_transaction_waits_for_an_automatic_commit() -> Outcome {
+    let broker = broker_with_input(4)?;
+    broker.delay("OffsetCommit", Duration::from_secs(1), Requests::next(1))?;
+    let producer = producer(&broker).set("transactional.id", "x").build()?;
+    let consumer = skipping(&broker, "classic")?;
+    until("the commit", || {
+        let waiting = consumer.status().unwrap().waiting;
+        waiting.is_some_and(|it| it.starts_with("committing"))
+            || 0 < consumer.metrics().unwrap().commits
+    });
+    assert_eq!(copy(&consumer, &producer, 2)?, Ended::Committed);
+    assert_ne!(consumer.metrics()?.commits, 0);
+    assert_eq!(offsets(&broker), [4]);
+    Ok(())
+}
+
+#[test]
+fn member_fences_an_unanswered_commit_before_its_first_transaction() -> Outcome {
+    for protocol in ["classic", "consumer"] {
+        let broker = broker_with_input(4)?;
+        broker.lose_answer("OffsetCommit", Requests::next(1))?;
+        let producer = producer(&broker).set("transactional.id", "x").build()?;
+        let consumer = skipping(&broker, protocol)?;
+        until("the retry", || 0 < consumer.metrics().unwrap().commits);
+        let member_id = consumer.member_id()?;
+        assert_eq!(copy(&consumer, &producer, 2)?, Ended::Rebalanced);
+        assert_eq!(copy(&consumer, &producer, 2)?, Ended::Committed);
+        assert_ne!(consumer.member_id()?, member_id);
+        assert_eq!(committed(&broker), ["2", "3"]);
+        assert_eq!(offsets(&broker), [4]);
+    }
     Ok(())
 }
