@@ -50,7 +50,7 @@ async fn consume(
 fn has_finished(handle: &Handle, topics: &[Topic]) -> bool {
     let oracles = handle.env.oracles();
     let has_read = |topic: &Topic| match topic {
-        Topic::Recreated => oracles
+        Topic::Recreated if !handle.env.script.is_member() => oracles
             .logs
             .of(*topic)
             .all(|(id, log)| handle.with(|it| it.consumer().position(id)) == Ok(Some(log.end))),

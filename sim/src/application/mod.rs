@@ -136,11 +136,11 @@ impl Applications {
             }
             ClusterEvent::Committed(_, batches) => {
                 let batches = batches.iter();
-                batches.for_each(|batch| oracles.on_batch(&id, &batch.bytes(media)));
+                batches.for_each(|batch| oracles.on_batch(*partition, &id, &batch.bytes(media)));
             }
             _ => {
                 oracles.queue.names.insert(*partition, id.clone());
-                oracles.logs.on_created(now, id);
+                oracles.logs.on_created(now, *partition, id);
             }
         }
     }

@@ -354,10 +354,17 @@ impl<'a> Reader<'a> {
             && error.recovery() != Recovery::Retry
             && !error.is_rebalance()
             && !error.is(ErrorCode::FencedInstanceId)
+            && !self.is_explained_by_deletion(&error)
         {
             env.oracles().on_unexpected("commit", &error);
         }
         Ok(())
+    }
+
+    /// Whether a commit has failed while the recreated topic did not exist.
+    fn is_explained_by_deletion(&self, error: &Error) -> bool {
+        let partition = format!("{}-", Topic::Recreated.name());
+        error.is(ErrorCode::UnknownTopicOrPartition) && error.message().contains(&partition)
     }
 
     fn seek(&self, id: &TopicPartition, to: SeekTarget) -> Result<(), Error> {

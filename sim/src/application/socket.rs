@@ -15,10 +15,12 @@ use crate::environment::net::{Link, frame_size, open_request};
 use crate::script::applications::Offered;
 
 /// The newest versions in Kafka 3.0 and 3.9, of the APIs in which the client uses later ones.
-const OLDER: [(ApiKey, i16, i16); 11] = [
+const OLDER: [(ApiKey, i16, i16); 13] = [
     (ApiKey::Produce, 9, 11),
     (ApiKey::Fetch, 12, 17),
     (ApiKey::Metadata, 11, 12),
+    (ApiKey::OffsetCommit, 8, 9),
+    (ApiKey::OffsetFetch, 7, 9),
     (ApiKey::JoinGroup, 7, 9),
     (ApiKey::LeaveGroup, 4, 5),
     (ApiKey::ListGroups, 4, 5),

@@ -150,12 +150,7 @@ impl<'a> Transaction<'a> {
         };
         let begun = match transaction.offsets() {
             Err(error) if !error.is_rebalance() => Err(error),
-            _ => {
-                let begin = producer.within("begin", producer.api_timeout(), |it| {
-                    Ok(it.producer().begin_transaction()?.then_some(()))
-                });
-                begin.await
-            }
+            _ => transaction.start().await,
         };
         if let Err(error) = begun {
             report(producer, "begin", &error);
@@ -168,6 +163,20 @@ impl<'a> Transaction<'a> {
             .env
             .trace(|| format!("begins transaction {number}"));
         Ok(transaction)
+    }
+
+    async fn start(&self) -> Result<(), Error> {
+        let timeout = self.producer.api_timeout();
+        if let Some(input) = self.input {
+            let prepare = input.consumer.within("end its commits", timeout, |it| {
+                Ok(it.consumer().prepare_transaction()?.then_some(()))
+            });
+            prepare.await?;
+        }
+        let begin = self.producer.within("begin", timeout, |it| {
+            Ok(it.producer().begin_transaction()?.then_some(()))
+        });
+        begin.await
     }
 
     fn offsets(&self) -> Result<Option<GroupOffsets>, Error> {

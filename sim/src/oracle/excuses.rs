@@ -353,7 +353,11 @@ pub fn is_initial_offset(scene: &Scene<'_>, topic: &str, offset: i64, metadata: 
     let mut steps = scene.script.applications.iter().flat_map(|it| &it.steps);
     let adds_partition =
         |it: &Step| matches!(it.what, Action::AddPartition(to) if to.name() == topic);
-    let mut may_grow = || scene.script.operations().any(changes_topic) || steps.any(adds_partition);
+    let mut may_grow = || {
+        scene.script.operations().any(changes_topic)
+            || scene.script.recreates(topic)
+            || steps.any(adds_partition)
+    };
     metadata.is_empty() && (offset == -1 || offset == 0 && may_grow())
 }
 

@@ -148,6 +148,13 @@ impl Script {
         }))
     }
 
+    /// Whether an application deletes the topic, and creates it again.
+    pub fn recreates(&self, topic: &str) -> bool {
+        let mut steps = self.applications.iter().flat_map(|it| &it.steps);
+        topic == applications::Topic::Recreated.name()
+            && steps.any(|it| it.what == applications::Action::Recreate)
+    }
+
     /// The numbers of the topics that are created with compaction.
     pub fn compacted_topics(&self) -> impl Iterator<Item = u32> {
         let policies = self.topic_configs("cleanup.policy");

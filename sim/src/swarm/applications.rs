@@ -260,8 +260,6 @@ fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicSc
             programs.push((Program::Processor { work, is_explicit }, settings));
         }
     }
-    programs.extend(consumers(stream, &topics, true));
-    programs.extend(consumers(stream, &topics, false));
     let offered = [
         Offered::Newest,
         Offered::Newest,
@@ -269,6 +267,8 @@ fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicSc
         Offered::Kafka30,
     ];
     let offered = *stream.pick(&offered);
+    programs.extend(consumers(stream, &topics, offered, true));
+    programs.extend(consumers(stream, &topics, offered, false));
     for (id, (program, mut settings)) in (1..).zip(programs) {
         tune(stream, &mut settings);
         let is_late = 1 < id && stream.one_in(3);
@@ -278,9 +278,15 @@ fn add_applications(stream: &mut Stream, script: &mut Script, scripts: &[TopicSc
 }
 
 /// The members of a group, or else a consumer that assigns its partitions.
-fn consumers(stream: &mut Stream, topics: &[Topic], is_group: bool) -> Vec<(Program, Settings)> {
-    // A group's offsets for a deleted topic may be applied to its successor.
-    let reads_recreated = !is_group && topics.contains(&Topic::Recreated);
+fn consumers(
+    stream: &mut Stream,
+    topics: &[Topic],
+    offered: Offered,
+    is_group: bool,
+) -> Vec<(Program, Settings)> {
+    // Without topic ids, a delayed commit for a deleted topic is applied to its successor.
+    let is_safe = !is_group || offered == Offered::Newest;
+    let reads_recreated = is_safe && topics.contains(&Topic::Recreated);
     let mut shared = Settings::new();
     if stream.one_in(4) {
         set(&mut shared, "isolation.level", "read_uncommitted");

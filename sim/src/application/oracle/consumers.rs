@@ -18,10 +18,12 @@ use std::ops::Range;
 use ottla_client_core::{Batch, ConsumerRecord, Order, Outcome, Start, Status, TopicPartition};
 use ottla_machine::NodeId;
 
-use super::logs::{GroupPartition, Logs, is_volatile};
+use super::logs::{GroupPartition, Logs, id_of, is_volatile};
+use super::recreated::{Cursor, Progress};
+use crate::ids::{Partition, TopicId};
 use crate::oracle::{Verdict, Violation, fired, require};
 use crate::script::Nanos;
-use crate::script::applications::{Application, Topic};
+use crate::script::applications::{Application, Offered, Topic};
 
 const RECORDS: &str = "client-records";
 const POSITIONS: &str = "client-positions";
@@ -83,6 +85,10 @@ struct Consumer {
     /// Where `auto.offset.reset` moves a position that is out of range.
     reset: Option<Start>,
     positions: BTreeMap<TopicPartition, Position>,
+    /// Its places in the recreated topic.
+    cursors: BTreeMap<TopicPartition, Option<Cursor>>,
+    /// Whether its brokers lack topic ids in Fetch, so that it cannot notice a recreation in time.
+    fetches_by_name: bool,
     /// The partitions that it still has, but is giving up.
     revoked: BTreeSet<TopicPartition>,
     /// Those that it was giving up at its last warning. A commit lies between that and the release.
@@ -107,6 +113,7 @@ impl Consumer {
     fn move_to(&mut self, id: &TopicPartition, position: Option<Position>) {
         let held = self.in_hand.iter_mut().filter(|it| it.partition == *id);
         held.for_each(|it| it.is_current = false);
+        self.cursors.remove(id);
         match position {
             Some(position) => self.positions.insert(id.clone(), position),
             None => self.positions.remove(id),
@@ -182,7 +189,8 @@ impl Consumer {
 fn shared<'a>(members: impl Iterator<Item = &'a Consumer>) -> Option<&'a TopicPartition> {
     let mut owned = BTreeSet::new();
     let mut partitions = members.flat_map(|it| it.positions.keys());
-    partitions.find(|id| !owned.insert(*id))
+    // Two members may own different topics with that name.
+    partitions.find(|id| !is_volatile(id) && !owned.insert(*id))
 }
 
 #[derive(Debug, Default)]
@@ -192,6 +200,7 @@ struct Group {
     finished: BTreeMap<TopicPartition, i64>,
     /// The records that pools have finished, which may be above `finished`.
     done: BTreeSet<(TopicPartition, i64)>,
+    recreated: Progress,
     /// The last JoinGroup response of a leader.
     generation: Option<Joined>,
 }
@@ -233,6 +242,7 @@ impl Consumers {
             group: group.map_or_else(|| format!("client {client}"), str::to_owned),
             read_committed: script.setting("isolation.level") != Some("read_uncommitted"),
             is_member: script.is_member(),
+            fetches_by_name: script.offered == Offered::Kafka30,
             reset: match script.setting("auto.offset.reset") {
                 Some("earliest") => Some(Start::Earliest),
                 Some("latest") => Some(Start::Latest),
@@ -259,6 +269,9 @@ impl Consumers {
     /// Whether the consumer's group has finished every record of a topic.
     pub fn has_finished(&self, logs: &Logs, client: u64, topic: Topic) -> bool {
         let group = &self.groups[&self.consumers[&client].group];
+        if topic == Topic::Recreated {
+            return group.recreated.has_finished(&logs.incarnations);
+        }
         let mut partitions = logs.of(topic);
         partitions.all(|(id, _)| group.unfinished(logs, id, i64::MAX).is_none())
     }
@@ -353,11 +366,17 @@ impl Consumers {
 
     /// A poll has returned these records.
     pub fn on_records(&mut self, logs: &Logs, client: u64, batch: &Batch) -> Verdict {
-        let (consumer, _) = self.of(client);
+        let (consumer, group) = self.of(client);
         for record in batch {
             let (id, offset) = (record.topic_partition(), record.offset());
             consumer.hold(id, offset);
             if is_volatile(id) {
+                if !consumer.fetches_by_name {
+                    let cursor = consumer.cursors.entry(id.clone()).or_default();
+                    let returned = (&record, id_of(record.value()));
+                    let truth = &logs.incarnations;
+                    (group.recreated).on_record(truth, returned, cursor, consumer.is_member)?;
+                }
                 continue;
             }
             let wrong = |why: String| fired!(RECORDS, "{id} returned {offset}, {why}");
@@ -470,6 +489,7 @@ impl Consumers {
         let unread = consumer.in_hand.drain(kept..).rev();
         for held in unread.filter(|it| it.is_current) {
             let position = Position::At(held.offset);
+            consumer.cursors.remove(&held.partition);
             consumer.positions.insert(held.partition, position);
         }
     }
@@ -552,7 +572,19 @@ impl Consumers {
         }
     }
 
-    pub fn on_committed(&self, logs: &Logs, (name, id): &GroupPartition, offset: i64) -> Verdict {
+    pub fn on_committed(
+        &self,
+        logs: &Logs,
+        (name, id): &GroupPartition,
+        topic: TopicId,
+        offset: i64,
+    ) -> Verdict {
+        if is_volatile(id) {
+            let partition = Partition::new(topic, id.partition);
+            return self.groups[name]
+                .recreated
+                .on_committed(name, partition, offset);
+        }
         let unfinished = self.groups[name].unfinished(logs, id, offset);
         unfinished.map_or(Ok(()), |at| {
             let what = format!("{name} committed {offset} for {id}, but has not finished {at}");

@@ -9,6 +9,8 @@ use ottla_protocol::messages::GroupRecord;
 
 use ottla_record::{Batch, COMMIT, control_kind};
 
+use super::recreated::Incarnations;
+use crate::ids::{Partition, TopicId};
 use crate::readers::group_log;
 use crate::readers::on_disk::DECOMPRESSED_LIMIT;
 use crate::script::applications::Topic;
@@ -94,14 +96,15 @@ pub enum Change {
     Stored(Option<usize>, i64),
     /// The record with this id has become visible, or has been aborted.
     Decided(Option<usize>, bool),
-    /// A consumer has committed this offset outside a transaction.
-    Committed(GroupPartition, i64),
+    /// A consumer has committed this offset outside a transaction, for the topic with this id.
+    Committed(GroupPartition, TopicId, i64),
 }
 
 /// All partitions and committed offsets.
 #[derive(Debug, Default)]
 pub struct Logs {
     pub partitions: BTreeMap<TopicPartition, Log>,
+    pub incarnations: Incarnations,
     /// The most memory that the records of one batch can take in a consumer.
     pub largest_batch: usize,
     /// When each member of a consumer group (KIP-848) was last removed.
@@ -109,7 +112,7 @@ pub struct Logs {
     compacted: BTreeSet<Cow<'static, str>>,
     commits: BTreeMap<GroupPartition, Vec<(Nanos, i64)>>,
     /// The offsets of open transactions, by partition of `__consumer_offsets` and producer id.
-    pending: BTreeMap<(i32, i64), Vec<(GroupPartition, i64)>>,
+    pending: BTreeMap<(i32, i64), Vec<(GroupPartition, TopicId, i64)>>,
 }
 
 impl Logs {
@@ -147,7 +150,10 @@ impl Logs {
         later.chain([before.last().map(|it| it.1)]).collect()
     }
 
-    pub fn on_created(&mut self, now: Nanos, id: TopicPartition) {
+    pub fn on_created(&mut self, now: Nanos, partition: Partition, id: TopicPartition) {
+        if is_volatile(&id) {
+            self.incarnations.on_created(partition);
+        }
         if !id.topic.starts_with("__") {
             let log = Log {
                 created_at: now,
@@ -189,9 +195,9 @@ impl Logs {
                 let pending = self.pending.entry(transaction).or_default();
                 pending.append(&mut offsets);
             }
-            for (key, offset) in offsets {
+            for (key, topic, offset) in offsets {
                 if commits.is_none() {
-                    changes.push(Change::Committed(key.clone(), offset));
+                    changes.push(Change::Committed(key.clone(), topic, offset));
                 }
                 self.commits.entry(key).or_default().push((now, offset));
             }
@@ -225,12 +231,18 @@ impl Logs {
 }
 
 /// Parses a record of `__consumer_offsets`, if it is an offset commit.
-fn offset_commit(key: &[u8], value: &[u8]) -> Option<(GroupPartition, i64)> {
+fn offset_commit(key: &[u8], value: &[u8]) -> Option<(GroupPartition, TopicId, i64)> {
     let Ok(GroupRecord::OffsetCommit(key, Some(value))) = GroupRecord::decode(key, Some(value))
     else {
         return None;
     };
     let partition = TopicPartition::new(&*key.topic, key.partition);
     // A coordinator's placeholder has the offset -1, which means none.
-    (0 <= value.offset).then(|| ((key.group.into(), partition), value.offset))
+    (0 <= value.offset).then(|| {
+        (
+            (key.group.into(), partition),
+            value.topic_id.0,
+            value.offset,
+        )
+    })
 }

@@ -4,16 +4,18 @@ pub mod consumers;
 pub mod deliveries;
 pub mod logs;
 mod queue;
+mod recreated;
 
 use std::collections::BTreeSet;
 
 use ottla_client_core::{Batch, Error, TopicPartition};
 
+use crate::ids::Partition;
 use crate::oracle::{Verdict, Violation};
 use crate::script::Nanos;
 use consumers::Consumers;
 use deliveries::Deliveries;
-use logs::{Change, Logs};
+use logs::{Change, Logs, is_volatile};
 use queue::Queue;
 
 /// The oracles, and what the applications may know about the run.
@@ -69,17 +71,22 @@ impl Oracles {
     }
 
     /// Checks a batch that a high watermark has passed.
-    pub fn on_batch(&mut self, id: &TopicPartition, bytes: &[u8]) {
+    pub fn on_batch(&mut self, partition: Partition, id: &TopicPartition, bytes: &[u8]) {
         for change in self.logs.on_batch(self.now, id, bytes) {
             let verdict = match change {
                 Change::Stored(record, offset) => {
+                    if is_volatile(id) {
+                        self.logs.incarnations.on_stored(partition, record);
+                    }
                     self.deliveries.on_stored(&self.logs, record, id, offset)
                 }
                 Change::Decided(Some(record), is_visible) if self.violation.is_none() => {
                     self.deliveries.on_decided(&self.logs, record, is_visible)
                 }
                 Change::Decided(..) => Ok(()),
-                Change::Committed(key, at) => self.consumers.on_committed(&self.logs, &key, at),
+                Change::Committed(key, topic, at) => {
+                    self.consumers.on_committed(&self.logs, &key, topic, at)
+                }
             };
             self.note(verdict);
         }

@@ -111,8 +111,9 @@ impl History {
 pub fn is_ever_deleted(scene: &Scene<'_>, name: &str) -> bool {
     let number = name.strip_prefix('t').and_then(|it| it.parse().ok());
     let mut operations = scene.script.operations();
-    operations
-        .any(|it| matches!(it, Operation::DeleteTopic { topic, .. } if Some(*topic) == number))
+    scene.script.recreates(name)
+        || operations
+            .any(|it| matches!(it, Operation::DeleteTopic { topic, .. } if Some(*topic) == number))
 }
 
 /// Whether `group.consumer.migration.policy` allows this direction: "upgrade" or "downgrade".
