@@ -45,6 +45,8 @@ pub const HELP: &[(&str, &str)] = &[
         "1 for the current state of a consumer, share or streams group"),
     ("ottla_sharegroup_lag",
         "Records of the partition that the share group has not finished"),
+    ("ottla_dead_letters_total",
+        "Dead letters that share groups have written for the partitions that this node leads"),
     ("ottla_dead_letters_waiting",
         "Rejected and exhausted records whose dead letters are not written yet"),
     ("ottla_dead_letter_failing_partitions",

@@ -16,7 +16,7 @@ use ottla_runtime::configuration::Configuration;
 use ottla_runtime::settings::{Asker, Settings, Source};
 
 /// Defaults that suit tests. The program can override each of them.
-const DEFAULTS: [(&str, &str); 16] = [
+const DEFAULTS: [(&str, &str); 15] = [
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.consumer.heartbeat.interval.ms", "500"),
     ("group.consumer.min.heartbeat.interval.ms", "50"),
@@ -28,7 +28,6 @@ const DEFAULTS: [(&str, &str); 16] = [
     ("group.streams.heartbeat.interval.ms", "500"),
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("group.streams.min.heartbeat.interval.ms", "50"),
-    ("initial.share.version", "2"),
     ("log.cleaner.dedupe.buffer.size", "4194304"),
     ("offsets.topic.num.partitions", "1"),
     ("share.coordinator.state.topic.num.partitions", "1"),

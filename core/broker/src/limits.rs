@@ -390,9 +390,6 @@ pub const DEAD_LETTER_BACKOFF_MS: (i64, i64) = (10, 1_000);
 /// How long dead letters may fail without a warning. It covers a topic's creation or a fast failover.
 pub const DEAD_LETTER_WARNING_MS: i64 = 2_000;
 
-/// How long a failing read of the source records is retried, before only headers are produced.
-pub const DEAD_LETTER_READ_RETRY_MS: i64 = 60_000;
-
 /// Markers in one WriteTxnMarkers request to another broker, which appends them in few steps.
 pub const MARKERS_PER_REQUEST: usize = 1_000;
 

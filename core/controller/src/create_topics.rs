@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use ottla_machine::{LeaderEpoch, NodeId, Rng, age};
 use ottla_metadata::config::{
-    BadConfig, DEFAULT_REPLICAS, Layers, TieringConfig, check_topic, given,
+    BadConfig, DEFAULT_REPLICAS, Layers, TieringConfig, check_topic, dead_letters, given,
 };
 use ottla_metadata::{Image, resource_type};
 use ottla_protocol::messages::{ClearElrRecord, ConfigRecord, MetadataRecord, TopicRecord};
@@ -39,6 +39,10 @@ pub(crate) fn decide(
     for topic in &mut topics {
         replication_defaults::complete(draft.image(), ctx.view, topic);
         state_topics::complete(draft.image(), ctx, topic);
+        // A consumer that waits for the first dead letter can create the topic too.
+        if dead_letters::is_automatic(&topic.name) {
+            topic.add_missing_configs(&dead_letters::CONFIGS);
+        }
     }
     let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for topic in &topics {

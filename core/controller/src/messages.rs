@@ -337,6 +337,16 @@ impl NewTopic {
             ..NewTopic::default()
         }
     }
+
+    /// Adds those of the configs that the topic does not set.
+    pub fn add_missing_configs(&mut self, configs: &[(&str, &str)]) {
+        for (name, value) in configs {
+            if self.configs.iter().all(|(given, _)| given != name) {
+                let config = ((*name).to_owned(), Some((*value).to_owned()));
+                self.configs.push(config);
+            }
+        }
+    }
 }
 
 /// A request to add partitions to a topic.

@@ -55,14 +55,8 @@ pub(crate) fn check_removal(
 
 /// Adds the required configs that a new topic omits, so that it inherits none of them.
 pub(crate) fn complete(image: &Image, ctx: &DecisionContext<'_>, topic: &mut NewTopic) {
-    if !is_protected(image, ctx, &topic.name) {
-        return;
-    }
-    for (name, value) in required_configs(&topic.name) {
-        if topic.configs.iter().all(|(given, _)| given != name) {
-            let config = ((*name).to_owned(), Some((*value).to_owned()));
-            topic.configs.push(config);
-        }
+    if is_protected(image, ctx, &topic.name) {
+        topic.add_missing_configs(required_configs(&topic.name));
     }
 }
 

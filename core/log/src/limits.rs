@@ -102,6 +102,9 @@ pub const BATCH_BYTES: usize = 256 << 20;
 /// grows, and the codec's state.
 pub const DECOMPRESSION_RATIO: usize = 40;
 
+/// The size at which an extraction for dead letters ends. Its first record may be larger.
+pub const EXTRACTED_BYTES: usize = 1 << 20;
+
 /// The decompression limit for small batches, to which the ratio does not apply.
 pub const MIN_DECOMPRESSION_LIMIT: usize = DECOMPRESSION_RATIO << 20;
 

@@ -15,7 +15,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The feature that enables consumer groups (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
-/// The feature for share groups: 1 enables them (KIP-932), and 2 their dead letters (KIP-1191).
+/// The feature for share groups: 1 enables them (KIP-932). Only Kafka needs 2 for dead letters.
 pub const SHARE_VERSION: &str = "share.version";
 /// The feature that enables streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";

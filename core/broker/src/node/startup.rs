@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_log::Progress;
 use ottla_machine::{Dir, DiskOutput, Effects, Emit, Fault, Level, Now, Op, Rng, sometimes};
-use ottla_metadata::levels::SHARE_VERSION;
 use ottla_quorum::VoterEndpoint;
 use ottla_shard::ShardCommand;
 
@@ -218,11 +217,7 @@ fn broker_config(start: &StartBroker) -> BrokerConfig {
 
 /// The first records of a new cluster. Only a controller can need the users.
 fn bootstrap_records(start: &StartBroker) -> Vec<Bytes> {
-    let mut features = ottla_controller::FRESH_FEATURES.to_vec();
-    for (_, level) in features.iter_mut().filter(|it| it.0 == SHARE_VERSION) {
-        *level = i16::try_from(start.settings.integer("initial.share.version")).unwrap_or(*level);
-    }
-    let mut records = ottla_controller::feature_values(&features);
+    let mut records = ottla_controller::feature_values(ottla_controller::FRESH_FEATURES);
     if start.quorum.controller {
         let rng = Rng::new(start.seed).child(6);
         records.extend(initial_users::records(&start.security.initial_users, rng));

@@ -1,12 +1,8 @@
 //! The configs of a share group that its share partitions use, in parsed form.
 
 use ottla_metadata::Image;
-use ottla_metadata::config::{GroupConfig, StaticConfig};
-use ottla_metadata::levels::SHARE_VERSION;
+use ottla_metadata::config::{GroupConfig, StaticConfig, dead_letters};
 use ottla_share::Settings;
-
-/// The `share.version` that adds dead letters (KIP-1191).
-const DEAD_LETTER_VERSION: i16 = 2;
 
 /// `share.auto.offset.reset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +37,7 @@ impl GroupSettings {
                 retry_backoff_max_ms: config.integer("share.retry.backoff.max.ms"),
                 allows_renewal: config.is("share.renew.acknowledge.enable"),
                 defers_last_attempts: false,
-                has_dead_letters: !text("errors.deadletterqueue.topic.name").is_empty()
-                    && DEAD_LETTER_VERSION <= image.feature(SHARE_VERSION),
+                has_dead_letters: config.text(dead_letters::TOPIC_NAME) != Some(""),
             },
             reset: match reset.strip_prefix("by_duration:") {
                 Some(duration) => OffsetReset::ByDuration(duration_ms(duration)),
@@ -78,6 +73,15 @@ fn duration_ms(text: &str) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn defaults_skip_no_record_and_deliver_only_committed_ones() {
+        let image = ottla_metadata::ImageBuilder::new().image().clone();
+        let settings = GroupSettings::of(&StaticConfig::new(), &image, "g");
+        assert_eq!(settings.reset, OffsetReset::Earliest);
+        assert!(settings.is_read_committed && settings.partition.has_dead_letters);
+        assert_eq!(settings.partition.retry_backoff_ms, 1_000);
+    }
 
     #[test]
     fn durations_are_converted_to_milliseconds() {

@@ -72,26 +72,27 @@ impl Harness {
         dead_letters::read(context, self.now, source.expect("a round is due"));
     }
 
-    /// Responds to the extraction in progress with values of these lengths.
-    fn extracted(&mut self, values: &[(i64, usize)], next: i64) {
+    fn finish_extraction(&mut self, result: Result<Extracted, ErrorCode>) {
         let command = self.front.context.shard_commands.pop_front();
         let Some(ShardCommand::Extract(number, ..)) = command else {
             panic!("{command:?}");
         };
+        self.tell(vec![ShardReply::Extracted(number, result)]);
+    }
+
+    /// Responds to the extraction in progress with values of these lengths.
+    fn extracted(&mut self, values: &[(i64, usize)], next: i64) {
         let records = values.iter().map(|&(offset, length)| ExtractedRecord {
             offset: Offset(offset),
             key: None,
             value: Some(Bytes::from(vec![0; length])),
+            headers: Vec::new(),
         });
-        let (records, next) = (records.collect(), Offset(next));
-        self.tell(vec![ShardReply::Extracted(
-            number,
-            Ok(Extracted {
-                records,
-                omitted: Vec::new(),
-                next,
-            }),
-        )]);
+        self.finish_extraction(Ok(Extracted {
+            records: records.collect(),
+            omitted: Vec::new(),
+            next: Offset(next),
+        }));
     }
 
     fn produced(&mut self) -> Option<(RequestId, Vec<Shown>)> {
@@ -149,6 +150,7 @@ impl Harness {
 #[test]
 fn requests_share_a_batch_and_end_after_its_acknowledgement() {
     let mut harness = Harness::with_dead_letters();
+    harness.set_dlq(GROUP, "g", "copy.record.enable", "false");
     harness.reject(9..10, Cause::DeliveryLimit);
     harness.reject(4..6, Cause::Rejected);
     harness.reject(5..6, Cause::Rejected);
@@ -189,13 +191,12 @@ fn large_range_takes_several_batches() {
 #[test]
 fn copies_fit_the_topics_size_limit_and_offsets_without_records_are_skipped() {
     let mut harness = Harness::with_dead_letters();
-    harness.set_dlq(GROUP, "g", "copy.record.enable", "true");
     harness.set_config(TOPIC, "dlq.t", "max.message.bytes", "1000");
     harness.reject(0..5, Cause::Rejected);
     for (values, next, expected) in [
         (&[(0, 600), (1, 400)][..], 2, &[Some(600)][..]),
         (&[(1, 400)], 2, &[Some(400)]),
-        (&[(2, 990), (4, 1)], 7, &[None, Some(1)]),
+        (&[(2, 9), (4, 1)], 7, &[Some(9), Some(1)]),
     ] {
         harness.start_round(0);
         harness.extracted(values, next);
@@ -203,13 +204,54 @@ fn copies_fit_the_topics_size_limit_and_offsets_without_records_are_skipped() {
         assert_eq!(shown.iter().map(|it| it.1).collect::<Vec<_>>(), expected);
     }
     assert_eq!(harness.ended_letters().len(), 1);
-    assert!(harness.has_warned("offset 2 of t-3 has no key and value"));
+}
+
+#[test]
+fn record_that_is_too_large_waits_until_its_topic_accepts_it() {
+    let mut harness = Harness::with_dead_letters();
+    harness.set_config(TOPIC, "dlq.t", "max.message.bytes", "1000");
+    harness.reject(0..2, Cause::Rejected);
+    harness.start_round(0);
+    harness.extracted(&[(0, 1), (1, 990)], 2);
+    assert_eq!(harness.acknowledge_letters(ErrorCode::None).len(), 1);
+    for _ in 0..2 {
+        harness.start_round(3_600_000);
+        harness.extracted(&[(1, 990)], 2);
+        assert!(harness.produced().is_none());
+        assert_eq!(harness.ended_letters(), []);
+    }
+    assert!(harness.has_warned("larger than max.message.bytes of topic dlq.t"));
+    harness.set_config(TOPIC, "dlq.t", "max.message.bytes", "2000");
+    harness.start_round(1_000);
+    harness.extracted(&[(1, 990)], 2);
+    assert_eq!(harness.acknowledge_letters(ErrorCode::None)[0].1, Some(990));
+    assert_eq!(harness.ended_letters().len(), 1);
+    assert_eq!(harness.front.context.calls.dead_letters.produced, 2);
+}
+
+#[test]
+fn unreadable_record_waits_without_a_time_limit() {
+    let mut harness = Harness::with_dead_letters();
+    harness.reject(0..1, Cause::Rejected);
+    let corrupt = Extracted {
+        omitted: vec![Offset(0)..Offset(1)],
+        next: Offset(1),
+        ..Extracted::default()
+    };
+    let failed = Err(ErrorCode::KafkaStorageError);
+    for result in [failed.clone(), failed, Ok(corrupt)] {
+        harness.start_round(3_600_000);
+        harness.finish_extraction(result);
+        assert!(harness.produced().is_none());
+        assert_eq!(harness.ended_letters(), []);
+    }
 }
 
 #[test]
 fn invalid_target_is_retried_with_a_warning() {
     for (name, why) in [
         ("__consumer_offsets", "is not a valid"),
+        ("ottla-dlq.other.g", "is not a valid"),
         ("t", "does not start with"),
         ("dlq.missing", "does not exist"),
         ("dlq.closed", "needs the config"),
@@ -260,6 +302,7 @@ fn failing_topic_is_retried_until_it_accepts_the_dead_letters() {
 #[test]
 fn offsets_without_records_get_no_dead_letters_even_without_copies() {
     let mut harness = Harness::with_dead_letters();
+    harness.set_dlq(GROUP, "g", "copy.record.enable", "false");
     harness.reject(0..3, Cause::Rejected);
     harness.start_round(0);
     harness.extracted(&[], 3);

@@ -5,6 +5,7 @@
 //! - Only an allow implies other operations.
 //! - An ACL with unknown codes, or a host restriction that cannot be checked, may deny but never
 //!   allows.
+//! - An automatic dead-letter topic allows nothing that its source topic does not allow.
 
 use core::net::IpAddr;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use super::{
     Acl, AclFilter, Host, Operation, PatternType, Permission, ResourceType, WILDCARD,
     WILDCARD_PRINCIPAL,
 };
+use crate::config::dead_letters;
 use crate::map::Map;
 
 /// The name that Kafka's `authorizeByResourceType` tries first.
@@ -155,6 +157,32 @@ impl Acls {
 
     /// Decides an access to the resource `name`.
     pub fn decide(&self, access: &Access<'_>, name: &str, switch: Switch) -> AclDecision<'_> {
+        let own = self.decide_by_name(access, name, switch);
+        let has_copies =
+            access.resource_type == ResourceType::Topic && dead_letters::is_automatic(name);
+        if !has_copies || matches!(own, AclDecision::Deny(_)) {
+            return own;
+        }
+        // An allow for its own name could reveal records, for example through a prefix.
+        let Some(source) = dead_letters::source_topic(name) else {
+            return AclDecision::NoAclForCaller;
+        };
+        let operation = match access.operation {
+            // Its creator chooses its retention.
+            Operation::Create => Operation::AlterConfigs,
+            other => other,
+        };
+        self.decide_by_name(
+            &Access {
+                operation,
+                ..*access
+            },
+            source,
+            switch,
+        )
+    }
+
+    fn decide_by_name(&self, access: &Access<'_>, name: &str, switch: Switch) -> AclDecision<'_> {
         let mut decision = AclDecision::NoAclForResource;
         let Some(names) = self.by_resource.get(&access.resource_type) else {
             return decision;

@@ -36,6 +36,7 @@ pub use keys::{HIDDEN, broker_key, definitions, displayed, is_sensitive, lookup}
 pub use layers::{ConfigSource, Layers, Resolved};
 pub use listener::{ListenerLevel, ListenerSetting};
 pub use nearest::nearest;
+pub use ottla_formats::dead_letters;
 pub use ottla_formats::manifest::RESTORE_SOURCE;
 pub use ottla_formats::properties::{self, entries};
 pub use ottla_formats::state_topics;

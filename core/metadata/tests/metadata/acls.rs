@@ -70,6 +70,52 @@ fn decide(acls: &[Acl], access: Access<'_>, name: &str) -> &'static str {
 }
 
 #[test]
+fn automatic_dead_letter_topic_allows_only_what_its_source_allows() {
+    let name = "ottla-dlq.jobs.workers";
+    let everything = acl(Allow, All, Literal, "*");
+    for (acls, expected) in [
+        (vec![acl(Allow, Read, Literal, "jobs")], "allow"),
+        (vec![acl(Allow, Read, Literal, "other")], "no acl"),
+        (
+            vec![
+                acl(Allow, Write, Literal, "jobs"),
+                acl(Allow, All, Literal, name),
+            ],
+            "not for caller",
+        ),
+        (
+            vec![
+                acl(Allow, Write, Literal, "jobs"),
+                acl(Allow, All, Prefixed, "o"),
+            ],
+            "not for caller",
+        ),
+        (
+            vec![everything.clone(), acl(Deny, Read, Literal, "jobs")],
+            "deny",
+        ),
+        (
+            vec![everything.clone(), acl(Deny, Read, Literal, name)],
+            "deny",
+        ),
+    ] {
+        assert_eq!(decide(&acls, access(Read), name), expected, "{acls:?}");
+    }
+    let without_source = "ottla-dlq.jobs-0badc0de";
+    assert_eq!(
+        decide(&[everything], access(Read), without_source),
+        "not for caller"
+    );
+    for (granted, expected) in [
+        (Operation::Create, "not for caller"),
+        (AlterConfigs, "allow"),
+    ] {
+        let acls = [acl(Allow, granted, Literal, "jobs")];
+        assert_eq!(decide(&acls, access(Operation::Create), name), expected);
+    }
+}
+
+#[test]
 fn prefix_is_found_behind_unrelated_prefixes() {
     let acls = [
         acl(Deny, Read, Prefixed, "f"),

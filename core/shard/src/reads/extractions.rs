@@ -1,4 +1,4 @@
-//! Reads the keys and values of selected records for dead letters. Clients get batches as file
+//! Reads the contents of selected records for dead letters. Clients get batches as file
 //! ranges, but these records are produced again, so they are read into memory and decoded.
 //!
 //! | stage | event | next |

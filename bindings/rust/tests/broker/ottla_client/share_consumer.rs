@@ -12,14 +12,12 @@ use ottla::{Broker, Requests};
 
 use super::{Outcome, TIMEOUT, admin, fill, numbers, offsets, until};
 
-/// Starts a broker whose group `g` reads the topic `t` from its start.
+/// Starts a broker whose group `g` retries without a delay.
 fn start(builder: ottla::Builder, configs: &[(&str, &str)]) -> Broker {
     let builder = builder.set("group.share.assignment.interval.ms", "0");
     let builder = builder.set("group.share.min.record.lock.duration.ms", "1000");
     let broker = builder.start().unwrap();
-    let configs = [("share.auto.offset.reset", "earliest")]
-        .iter()
-        .chain(configs);
+    let configs = [("share.retry.backoff.ms", "0")].iter().chain(configs);
     let configs = configs.map(|(name, value)| (name.to_string(), Some(value.to_string())));
     let (admin, resource) = (admin(&broker), Resource::Group("g".into()));
     let alter = AlterConfigs {

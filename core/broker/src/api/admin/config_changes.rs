@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_controller::{ApiError, ConfigAlteration, ConfigChange, Request, Response};
 use ottla_machine::{Level, NodeId, Ticket};
-use ottla_metadata::levels::SHARE_VERSION;
 use ottla_metadata::{Resource, resource_type};
 use ottla_protocol::ErrorCode;
 
@@ -139,16 +138,6 @@ fn note(context: &mut RequestContext, call: &ApiCall, alteration: &ConfigAlterat
         &change,
     );
     context.note(Level::Info, text);
-    let sets_dead_letters = alteration.changes.iter().any(|(key, change)| {
-        key == "errors.deadletterqueue.topic.name" && *change != ConfigChange::Delete
-    });
-    if sets_dead_letters && context.image.feature(SHARE_VERSION) < 2 {
-        let text = format!(
-            "{of} gets no dead letters until you run: ottla cluster feature upgrade \
-             {SHARE_VERSION}=2"
-        );
-        context.note(Level::Warn, text);
-    }
 }
 
 /// The broker id that the request must name. A forwarded request was already checked by its broker.

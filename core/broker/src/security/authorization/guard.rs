@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_coordinator::RestrictedCaller;
 use ottla_machine::Switch;
 use ottla_metadata::acl::{Access, AclDecision, Acls, ResourceType};
+use ottla_metadata::config::dead_letters;
 use ottla_metadata::{Image, Topic};
 use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 
@@ -204,7 +205,8 @@ impl Guard {
 
     /// Like [`Guard::topic_or_cluster`], but a denial is not audited.
     pub fn allows_topic_or_cluster(&self, operation: Operation, name: &str) -> bool {
-        self.allows(operation, Resource::Cluster) || self.allows(operation, Resource::Topic(name))
+        self.allows_through_cluster(operation, name)
+            || self.allows(operation, Resource::Topic(name))
     }
 
     /// Checks Create or Delete on a topic, which the same operation on the cluster also grants.
@@ -214,10 +216,15 @@ impl Guard {
         operation: Operation,
         name: &str,
     ) -> Result<(), ErrorCode> {
-        match self.allows(operation, Resource::Cluster) {
+        match self.allows_through_cluster(operation, name) {
             true => Ok(()),
             false => self.check(audit, operation, Resource::Topic(name)),
         }
+    }
+
+    /// Only the ACLs of its source topic decide about an automatic dead-letter topic.
+    fn allows_through_cluster(&self, operation: Operation, topic: &str) -> bool {
+        !dead_letters::is_automatic(topic) && self.allows(operation, Resource::Cluster)
     }
 
     /// The value of an authorized-operations field (KIP-430). On the cluster it needs Describe.

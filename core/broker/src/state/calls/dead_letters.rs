@@ -46,8 +46,8 @@ struct Backlog {
     backoff_ms: Option<i64>,
     /// Since when all rounds have failed.
     failing_since: Option<Time>,
-    /// Since when all reads of the source records have failed.
-    unreadable_since: Option<Time>,
+    /// The number of dead letters in the latest batch.
+    producing: u64,
     /// Whether the leader has rejected the timestamps of the current batch.
     omits_timestamps: bool,
 }
@@ -62,6 +62,8 @@ pub(crate) struct DeadLetterQueue {
     reading: BTreeMap<u64, Source>,
     extractions: u64,
     rounds: usize,
+    /// The number of dead letters that their leaders have acknowledged.
+    pub produced: u64,
     /// The requests that have ended, each as its share partition's number and its offsets.
     pub ended: VecDeque<(u64, Range<Offset>)>,
 }
@@ -161,11 +163,15 @@ impl DeadLetterQueue {
         source.expect("the shard completes an extraction once")
     }
 
-    /// Records the outcome of a round's read, and returns since when reads have failed.
-    pub fn on_read(&mut self, now: Time, source: &Source, has_failed: bool) -> Option<Time> {
-        let since = &mut self.backlog(source).unreadable_since;
-        *since = since.or(Some(now)).filter(|_| has_failed);
-        *since
+    /// Records the number of dead letters in the batch that a round is producing.
+    pub fn start_producing(&mut self, source: &Source, count: u64) {
+        self.backlog(source).producing = count;
+    }
+
+    /// Ends a round whose batch, which ends before `next`, has been acknowledged.
+    pub fn on_produced(&mut self, source: Source, next: Offset) {
+        self.produced += self.backlog(&source).producing;
+        self.advance(source, next);
     }
 
     /// Ends a round whose offsets below `next` have their dead letters, or need none.

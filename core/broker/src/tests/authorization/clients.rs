@@ -318,6 +318,27 @@ fn auto_creation_needs_describe_and_create() {
 }
 
 #[test]
+fn creating_an_automatic_dead_letter_topic_needs_alter_configs_on_its_source() {
+    for (acl, creates) in [
+        (allow(Create, Cluster), false),
+        (allow(Create, Topic), false),
+        (allow(Operation::AlterConfigs, Topic), true),
+    ] {
+        let (mut harness, conn) = broker(&[acl]);
+        let create = message!(CreateTopicsRequest {
+            topics: vec![message!(create_topics_request::CreatableTopic {
+                name: "ottla-dlq.t.g".into()
+            })]
+        });
+        harness.send(
+            conn,
+            &request(ApiKey::CreateTopics, 7, 42, |w, v| create.encode(w, v)),
+        );
+        assert_eq!(harness.requests.len(), usize::from(creates));
+    }
+}
+
+#[test]
 fn topic_listings_omit_denied_topics_and_report_the_allowed_operations() {
     let (mut harness, conn) = broker(&[allow(Read, Topic), allow(Create, Cluster)]);
     let read_and_describe = 1 << 3 | 1 << 8;

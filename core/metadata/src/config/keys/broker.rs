@@ -101,10 +101,11 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "Allows clients to delete topics.";
     "early.start.listeners" List null any High readonly;
     "errors.deadletterqueue.auto.create.topics.enable" Boolean "false" any Medium cluster
-        => "Whether the broker creates a share group's dead-letter topic if it does not exist.";
+        => "Whether the broker creates a dead-letter topic that a share group names, if it does \
+            not exist. It always creates the automatic ones.";
     "errors.deadletterqueue.topic.name.prefix" String "dlq." any Medium cluster
-        => "The prefix that the names of dead-letter topics must have. If empty, any name is \
-            allowed.";
+        => "The prefix of the dead-letter topics that share groups may name. If empty, any name \
+            is allowed.";
     "fetch.max.bytes" Int "57671680" [1024..] Medium readonly
         => "Limits the size of the records in one fetch response.";
     "fetch.purgatory.purge.interval.requests" Int "1000" any Medium readonly;
@@ -203,6 +204,9 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "group.share.persister.class.name" String "org.apache.kafka.server.share.persister.DefaultStatePersister" any Medium readonly internal;
     "group.share.record.lock.duration.ms" Int "30000" [1000..3600000] Medium readonly
         => "The default of the group config `share.record.lock.duration.ms`.";
+    "group.share.retry.backoff.ms" Int "1000" [0..] Medium readonly
+        => "The default of the group config `share.retry.backoff.ms`. Kafka does not have this \
+            setting.";
     "group.share.session.timeout.ms" Int "45000" [1..] Medium readonly
         => "The default of the group config `share.session.timeout.ms`.";
     "group.static.rejoin.rebalance.enable" Boolean "true" any Medium readonly
@@ -248,9 +252,7 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
         => "The default of the group config `streams.task.offset.interval.ms`.";
     "group.streams.topology.description.plugin.class" Class null any Medium readonly;
     "initial.broker.registration.timeout.ms" Int "60000" any Medium readonly;
-    "initial.share.version" Short "1" [1..2] Medium readonly
-        => "The level of `share.version` in a new cluster. Level 2 enables dead letters, but Kafka \
-            4.3 cannot open such a cluster. Kafka does not have this setting.";
+    "initial.share.version" Short "1" [1..2] Medium readonly;
     "inter.broker.listener.name" String null any Medium readonly
         => "The listener that brokers use for replication and other requests to each other. \
             Defaults to the first client listener.";

@@ -11,25 +11,26 @@ pub(super) const KEYS: &[Definition] = keys! { Group
         => "The heartbeat interval that a consumer group's members are given.";
     "consumer.session.timeout.ms" Int "45000" [1..] Medium dynamic
         => "A consumer group's member is removed after this long without a heartbeat.";
-    "errors.deadletterqueue.copy.record.enable" Boolean "false" any Medium dynamic
-        => "Whether a dead letter has the key and value of the original record.";
-    "errors.deadletterqueue.topic.name" String "" any Medium dynamic
-        => "The topic for a share group's rejected and undeliverable records. If empty, they are \
-            only archived.";
+    "errors.deadletterqueue.copy.record.enable" Boolean "true" any Medium dynamic
+        => "Whether a dead letter has the key, value and headers of the original record.";
+    "errors.deadletterqueue.topic.name" String null any Medium dynamic
+        => "The topic for a share group's rejected and exhausted records. If it is not set, each \
+            topic that the group reads gets an automatic one. If it is empty, those records are \
+            skipped, as in Kafka.";
     "new.partitions.from.start" Boolean "true" any Medium dynamic
         => "Whether a group reads from offset 0 when one of its topics gains partitions or is \
             recreated, whatever its offset reset policy. Kafka behaves as with `false`.";
     "share.assignment.interval.ms" Int "1000" [0..] Medium dynamic
         => "The minimum time between two target assignments of a share group.";
     "share.assignor.offload.enable" Boolean "true" any Medium dynamic internal;
-    "share.auto.offset.reset" String "latest" [reset] Medium dynamic
+    "share.auto.offset.reset" String "earliest" [reset] Medium dynamic
         => "Where a share group starts in a topic that it has not read: `latest`, `earliest` or \
             `by_duration:` with an ISO 8601 duration.";
     "share.delivery.count.limit" Int "5" [2..] Medium dynamic
-        => "How often a share group delivers a record before it gives up.";
+        => "How often a share group delivers a record before that becomes a dead letter.";
     "share.heartbeat.interval.ms" Int "5000" [1..] Medium dynamic
         => "The heartbeat interval that a share group's members are given.";
-    "share.isolation.level" String "read_uncommitted" [of "read_committed" "read_uncommitted"] Medium dynamic
+    "share.isolation.level" String "read_committed" [of "read_committed" "read_uncommitted"] Medium dynamic
         => "With `read_committed`, a share group skips aborted transactions and waits for open \
             ones.";
     "share.partition.max.record.locks" Int "2000" [100..] Medium dynamic
@@ -40,7 +41,7 @@ pub(super) const KEYS: &[Definition] = keys! { Group
         => "Whether a share consumer may extend the lock on a record.";
     "share.retry.backoff.max.ms" Int "60000" [0..] Medium dynamic
         => "The wait at which `share.retry.backoff.ms` stops doubling.";
-    "share.retry.backoff.ms" Int "0" [0..] Medium dynamic
+    "share.retry.backoff.ms" Int "1000" [0..] Medium dynamic
         => "How long a record waits after its first failed delivery. The wait doubles with each \
             further one. With 0, the record is delivered again immediately, as in Kafka.";
     "share.session.timeout.ms" Int "45000" [1..] Medium dynamic

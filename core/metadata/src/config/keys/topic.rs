@@ -20,7 +20,7 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
     "delete.retention.ms" Long "86400000" [0..] Medium dynamic
         => "How long compaction keeps tombstones, so that consumers can still see the deletions.";
     "errors.deadletterqueue.group.enable" Boolean "false" any Medium dynamic
-        => "Whether share groups may write dead letters to this topic.";
+        => "Whether share groups may name this topic as their dead-letter topic.";
     "file.delete.delay.ms" Long "60000" [0..] Medium dynamic;
     "flush.messages" Long "9223372036854775807" [1..] Medium dynamic
         => "Forces an fsync of a partition after this many records.";

@@ -9,8 +9,13 @@ use ottla_share::{Cause, DeadLetter};
 use super::target::Target;
 use crate::limits;
 
-/// An upper bound of a record's framing: the lengths of its fields and headers, and its deltas.
-const RECORD_FRAME: usize = 48;
+/// An upper bound of a record's framing: the lengths of its fields, and its deltas.
+const RECORD_FRAME: usize = 32;
+
+/// An upper bound of the lengths of a header's key and value.
+const HEADER_FRAME: usize = 10;
+
+const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 
 /// The origin of the records, as their headers name it.
 pub(super) struct Origin<'a> {
@@ -25,25 +30,23 @@ pub(super) struct DeadLetterBatch {
     pub bytes: Option<Bytes>,
     /// The source offset after the last one that it covers.
     pub next: Offset,
-    /// The first source offset whose key and value should have been copied, but were not.
-    pub first_without_copy: Option<Offset>,
+    /// The number of dead letters in it.
+    pub count: u64,
     /// The first source offset that has no record, and so no dead letter.
     pub first_without_record: Option<Offset>,
 }
 
-/// Builds a batch from the first of `letters`, of which there must be one. A record that is
-/// unreadable or too large for the topic gets only the headers.
+/// Builds a batch from the first of `letters`, of which there must be one. Fails with its offset if
+/// the first record has to be copied, but is unreadable or too large for the topic.
 pub(super) fn build<'a>(
     timestamp: i64,
     origin: &Origin<'_>,
     letters: impl Iterator<Item = (Offset, &'a DeadLetter)>,
     read: &Extracted,
     target: &Target,
-) -> DeadLetterBatch {
+) -> Result<DeadLetterBatch, Offset> {
     let mut builder = Builder::new(BuilderSettings::default());
-    let empty_size = builder.size();
-    let max_bytes = target.max_bytes;
-    let (mut next, mut first_without_copy, mut first_without_record) = (Offset(0), None, None);
+    let (mut next, mut first_without_record, mut count) = (Offset(0), None, 0);
     for (offset, letter) in letters.take_while(|it| it.0 < read.next) {
         let record = find(read, offset);
         if record.is_none() && !read.omitted.iter().any(|it| it.contains(&offset)) {
@@ -51,36 +54,49 @@ pub(super) fn build<'a>(
             next = offset.plus(1);
             continue;
         }
-        let values = header_values(origin, offset, letter);
-        let headers = values.each_ref().map(|(key, value)| RecordHeader {
-            key: key.as_bytes(),
-            value: Some(value.as_bytes()),
-        });
-        let frame = RECORD_FRAME
-            + values
-                .iter()
-                .map(|it| it.0.len() + it.1.len())
-                .sum::<usize>();
         let copy = record.filter(|_| target.copies_records);
-        let copy = copy.filter(|it| empty_size + frame + size_of(it) <= max_bytes);
-        let size = builder.size() + frame + copy.map_or(0, size_of);
-        if builder.count() > 0 && size > max_bytes.min(limits::DEAD_LETTER_BYTES) {
-            break;
-        }
-        if target.copies_records && copy.is_none() {
-            first_without_copy.get_or_insert(offset);
-        }
         let key = copy.and_then(|it| it.key.as_deref());
         let value = copy.and_then(|it| it.value.as_deref());
+        let values = header_values(origin, offset, letter);
+        let headers = headers(copy, &values);
+        let size = builder.size() + record_size(key, value, &headers);
+        let lacks_copy = target.copies_records && copy.is_none();
+        let is_rejected = lacks_copy || target.max_bytes < size;
+        if 0 < count && (is_rejected || limits::DEAD_LETTER_BYTES < size) {
+            break;
+        }
+        if is_rejected {
+            return Err(offset);
+        }
         builder.append(timestamp, key, value, &headers);
+        count += 1;
         next = offset.plus(1);
     }
-    DeadLetterBatch {
-        bytes: (0 < builder.count()).then(|| builder.finish()),
+    Ok(DeadLetterBatch {
+        bytes: (0 < count).then(|| builder.finish()),
         next,
-        first_without_copy,
+        count,
         first_without_record,
-    }
+    })
+}
+
+/// The record's own headers, followed by those that describe its failure.
+fn headers<'a>(
+    copy: Option<&'a ExtractedRecord>,
+    failure: &'a [(&'static str, String)],
+) -> Vec<RecordHeader<'a>> {
+    let own = copy.into_iter().flat_map(|it| &it.headers);
+    // A dead letter that was run again still describes its previous failure.
+    let own = own.filter(|(key, _)| !key.starts_with(HEADER_PREFIX));
+    let own = own.map(|(key, value)| RecordHeader {
+        key,
+        value: value.as_deref(),
+    });
+    let added = failure.iter().map(|(key, value)| RecordHeader {
+        key: key.as_bytes(),
+        value: Some(value.as_bytes()),
+    });
+    own.chain(added).collect()
 }
 
 fn find(copies: &Extracted, offset: Offset) -> Option<&ExtractedRecord> {
@@ -88,9 +104,10 @@ fn find(copies: &Extracted, offset: Offset) -> Option<&ExtractedRecord> {
     at.ok().map(|at| &copies.records[at])
 }
 
-fn size_of(record: &ExtractedRecord) -> usize {
-    let fields = [&record.key, &record.value].into_iter().flatten();
-    fields.map(Bytes::len).sum()
+fn record_size(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader<'_>]) -> usize {
+    let length = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
+    let headers = (headers.iter()).map(|it| HEADER_FRAME + it.key.len() + length(it.value));
+    RECORD_FRAME + length(key) + length(value) + headers.sum::<usize>()
 }
 
 fn header_values(

@@ -6,7 +6,8 @@
 //! record.
 //!
 //! Delivery is at least once. Unlike Kafka, the leader retries every failure for as long as the
-//! share partition waits and the group has a dead-letter topic.
+//! share partition waits and the group has a dead-letter topic. A record that is unreadable or
+//! too large waits too, because a dead letter without it could not be run again.
 
 mod batch;
 mod target;
@@ -72,29 +73,19 @@ pub(crate) fn on_extracted(
     let Some(target) = resolve(context, now, &source) else {
         return;
     };
-    let queue = &mut context.calls.dead_letters;
+    let queue = &context.calls.dead_letters;
     let first = queue.letters(&source).next().map_or(ALL, |it| it.0);
     let result = result.and_then(|it| match first < it.next {
         true => Ok(it),
         false => Err(ErrorCode::CorruptMessage),
     });
-    let since = queue.on_read(now.mono, &source, result.is_err());
-    let is_late =
-        since.is_some_and(|it| it.after_ms(limits::DEAD_LETTER_READ_RETRY_MS) <= now.mono);
-    let read = match result {
-        Ok(read) => read,
-        // The headers still identify the records.
-        Err(_) if is_late => Extracted {
-            records: Vec::new(),
-            omitted: vec![first..ALL],
-            next: ALL,
-        },
+    match result {
+        Ok(read) => produce(context, now, source, &target, &read),
         Err(error) => {
             let why = format!("cannot read the records: {error}");
-            return retry(context, now, source, &why);
+            retry(context, now, source, &why);
         }
-    };
-    produce(context, now, source, &target, &read);
+    }
 }
 
 /// Handles the response to a round's batch, which ends before `next`, or the request's failure.
@@ -107,7 +98,7 @@ pub(in crate::api) fn on_response(
     let (error, message) = produce_result(response).unwrap_or((ErrorCode::NetworkException, None));
     plant!(context.switch, "dead-letter-not-retried" => let error = ErrorCode::None);
     match error {
-        ErrorCode::None => return context.calls.dead_letters.advance(source, next),
+        ErrorCode::None => return context.calls.dead_letters.on_produced(source, next),
         // This node's clock may be far from the leader's. A record without a timestamp is valid.
         ErrorCode::InvalidTimestamp => context.calls.dead_letters.omit_timestamps(&source),
         _ => {}
@@ -153,17 +144,17 @@ fn produce(
     let letters = context.calls.dead_letters.letters(&source);
     let letters = letters.take(limits::DEAD_LETTERS.of(context.switch));
     let timestamp = context.calls.dead_letters.timestamp(now.wall, &source);
-    let batch = batch::build(timestamp, &origin, letters, read, target);
-    if let Some(offset) = batch.first_without_copy {
-        let text = format!(
-            "the dead letter of share group {} for offset {offset} of {topic}-{} has no key and \
-             value: the record is unreadable, or larger than max.message.bytes of {}",
-            quoted(&source.0),
-            source.1.index,
-            target.topic,
-        );
-        context.warn_throttled(now, "dead letter without a copy", text);
-    }
+    let batch = match batch::build(timestamp, &origin, letters, read, target) {
+        Ok(batch) => batch,
+        Err(offset) => {
+            let why = format!(
+                "the record at offset {offset} is unreadable, or larger than max.message.bytes of \
+                 topic {} ({})",
+                target.topic, target.max_bytes,
+            );
+            return retry(context, now, source, &why);
+        }
+    };
     if let Some(offset) = batch.first_without_record {
         let text = format!(
             "share group {} produces no dead letter for offset {offset} of {topic}-{}: the log has \
@@ -177,6 +168,10 @@ fn produce(
     let Some(bytes) = batch.bytes else {
         return context.calls.dead_letters.advance(source, next);
     };
+    context
+        .calls
+        .dead_letters
+        .start_producing(&source, batch.count);
     let purpose = CallPurpose::DeadLetters(source, next);
     let request = PartitionRequest::Produce(target.topic.clone(), target.partition, bytes);
     match target.leader == context.config.node_id {
@@ -191,7 +186,7 @@ fn retry(context: &mut RequestContext, now: Now, source: Source, why: &str) {
         let text = format!(
             "share group {} cannot produce the dead letters of {}-{}: {why}; the records wait and \
              hold up the partition until that is fixed, or the group's \
-             errors.deadletterqueue.topic.name is removed",
+             errors.deadletterqueue.topic.name names another topic or is empty",
             quoted(&source.0),
             topic_name(context, &source),
             source.1.index,
@@ -202,6 +197,8 @@ fn retry(context: &mut RequestContext, now: Now, source: Source, why: &str) {
 
 /// Reports metrics.
 pub(crate) fn inspect(context: &RequestContext, out: &mut dyn Inspect) {
+    let produced = context.calls.dead_letters.produced;
+    out.counter("ottla_dead_letters_total", &[], produced);
     let waiting = context.shares.archiving_count();
     out.gauge("ottla_dead_letters_waiting", &[], waiting);
     let failing = context.calls.dead_letters.failing_count();

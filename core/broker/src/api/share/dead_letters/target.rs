@@ -1,10 +1,12 @@
-//! Validates a group's dead-letter topic, and finds the partition and the leader for a source.
+//! Finds or creates the dead-letter topic of a source, which is the one that its group names or an
+//! automatic one, and finds the partition and its leader.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_controller::NewTopic;
 use ottla_machine::{NodeId, Now, quoted};
+use ottla_metadata::config::dead_letters::{self, TOPIC_NAME};
 use ottla_protocol::ApiKey;
 use ottla_shard::PartitionId;
 
@@ -15,7 +17,6 @@ use crate::state::calls::own_call;
 use crate::state::cluster;
 use crate::state::request_context::RequestContext;
 
-const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
 const COPIES_RECORDS: &str = "errors.deadletterqueue.copy.record.enable";
 const TOPIC_OPTS_IN: &str = "errors.deadletterqueue.group.enable";
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
@@ -28,13 +29,12 @@ pub(super) struct Target {
     pub leader: NodeId,
     /// The topic's `max.message.bytes`.
     pub max_bytes: usize,
-    /// Whether dead letters have the key and value of their record.
+    /// Whether dead letters have the key, value and headers of their record.
     pub copies_records: bool,
 }
 
-/// Resolves the target with Kafka's checks, and starts creating the topic if that is enabled.
-/// Returns `None` if the group no longer has a dead-letter topic, and fails with the reason why
-/// the topic is unavailable.
+/// Resolves the target, and starts creating its topic if necessary. Returns `None` if the source
+/// needs no dead letters, and fails with the reason why the topic is unavailable.
 pub(super) fn resolve(
     context: &mut RequestContext,
     now: Now,
@@ -42,32 +42,28 @@ pub(super) fn resolve(
 ) -> Result<Option<Target>, String> {
     let (image, config) = (Arc::clone(&context.image), Arc::clone(&context.config));
     let of_group = image.group_config(group, &config.statics);
-    let name = of_group.text(TOPIC_NAME).unwrap_or_default();
-    if name.is_empty() {
+    let Some(source_topic) = image.topic(source.topic_id) else {
+        // The records were deleted with their topic.
         return Ok(None);
-    }
-    let invalid = |why: &str| format!("topic {} {why}", quoted(name));
-    if name.starts_with("__") || !cluster::is_topic_name(name) {
-        return Err(invalid(&format!("is not a valid {TOPIC_NAME}")));
-    }
-    let of_broker = config.statics.running(&cluster::layers(context, None));
-    let prefix = of_broker.text(PREFIX).unwrap_or_default();
-    if !name.starts_with(prefix) {
-        let why = format!("does not start with {} ({PREFIX})", quoted(prefix));
-        return Err(invalid(&why));
-    }
-    let Some(topic) = image.topic_named(name) else {
-        if !of_broker.is(AUTO_CREATES) {
-            let why = format!("does not exist; create it, or set {AUTO_CREATES}=true");
-            return Err(invalid(&why));
-        }
-        create(context, now, name);
+    };
+    let new_topic = match of_group.text(TOPIC_NAME) {
+        Some("") => return Ok(None),
+        Some(name) => named_topic(context, name)?,
+        // The records are dead letters already, and stay where they are. Copies would circulate
+        // without end if a group reads its own dead letters.
+        None if dead_letters::is_automatic(&source_topic.name) => return Ok(None),
+        None => NewTopic {
+            partitions: 1,
+            ..NewTopic::with_defaults(&dead_letters::automatic_topic(group, &source_topic.name))
+        },
+    };
+    let name = new_topic.name.clone();
+    let invalid = |why: &str| format!("topic {} {why}", quoted(&name));
+    let Some(topic) = image.topic_named(&name) else {
+        create(context, now, new_topic);
         return Err(invalid("could not be created"));
     };
-    let of_topic = cluster::layers(context, Some(name));
-    if !of_topic.is(TOPIC_OPTS_IN) {
-        return Err(invalid(&format!("needs the config {TOPIC_OPTS_IN}=true")));
-    }
+    let of_topic = cluster::layers(context, Some(&name));
     let index = source.index % (topic.partitions.len() as i32).max(1);
     let partition = image
         .partition(topic.id, index)
@@ -86,18 +82,45 @@ pub(super) fn resolve(
     }))
 }
 
-fn create(context: &mut RequestContext, now: Now, name: &str) {
-    let configs = [
-        (TOPIC_OPTS_IN, "true"),
-        ("message.timestamp.type", "CreateTime"),
-    ];
-    let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned())));
-    let topic = NewTopic {
+/// Applies Kafka's checks to a topic that a group names, and returns how to create it.
+fn named_topic(context: &RequestContext, name: &str) -> Result<NewTopic, String> {
+    let invalid = |why: &str| Err(format!("topic {} {why}", quoted(name)));
+    // An automatic topic has the readers of another source.
+    let is_reserved = name.starts_with("__") || dead_letters::is_automatic(name);
+    if is_reserved || !cluster::is_topic_name(name) {
+        return invalid(&format!("is not a valid {TOPIC_NAME}"));
+    }
+    let of_broker = (context.config.statics).running(&cluster::layers(context, None));
+    let prefix = of_broker.text(PREFIX).unwrap_or_default();
+    if !name.starts_with(prefix) {
+        return invalid(&format!(
+            "does not start with {} ({PREFIX})",
+            quoted(prefix)
+        ));
+    }
+    let exists = context.image.topic_named(name).is_some();
+    if !exists && !of_broker.is(AUTO_CREATES) {
+        return invalid(&format!(
+            "does not exist; create it, or set {AUTO_CREATES}=true"
+        ));
+    }
+    if exists && !cluster::layers(context, Some(name)).is(TOPIC_OPTS_IN) {
+        return invalid(&format!("needs the config {TOPIC_OPTS_IN}=true"));
+    }
+    let mut topic = NewTopic {
         partitions: context.config.num_partitions.unwrap_or(-1),
-        replication_factor: context.config.default_replication_factor.unwrap_or(-1),
-        configs: configs.into(),
         ..NewTopic::with_defaults(name)
     };
+    topic.add_missing_configs(&[
+        (TOPIC_OPTS_IN, "true"),
+        ("message.timestamp.type", "CreateTime"),
+    ]);
+    Ok(topic)
+}
+
+fn create(context: &mut RequestContext, now: Now, mut topic: NewTopic) {
+    topic.replication_factor = context.config.default_replication_factor.unwrap_or(-1);
+    topic.add_missing_configs(&dead_letters::CONFIGS);
     let key = ApiKey::CreateTopics;
     let call = own_call(now.mono, key, ReplyTarget::Internal, Bytes::new());
     auto_create::create_internal(context, now, topic, &call);

@@ -34,6 +34,7 @@ fn backoff_doubles_up_to_its_maximum() {
         expect_retry(&mut queue, &a, ms, count);
     }
     assert_eq!(queue.acknowledge(&mut a, &[(0, 0, 0, &[RELEASE])]), None);
+    queue.pass_ms(100);
     assert_eq!(queue.stored(), (1, 0), "the last failure does not wait");
 }
 

@@ -11,6 +11,7 @@ fn only_released_records_are_delivered_again() {
     queue.produce(0, 1);
     let mixed = [(0, 0, 3, &[ACCEPT, RELEASE, REJECT, ACCEPT][..])];
     assert_eq!(queue.fetch(&mut a, &mixed), [(0, 1, 1, 2), (0, 4, 4, 1)]);
+    queue.pass_ms(100);
     assert_eq!(queue.stored(), (1, 2));
     assert_eq!(
         queue.fetch(&mut a, &[(0, 1, 1, &[ACCEPT]), (0, 4, 4, &[ACCEPT])]),
@@ -56,6 +57,7 @@ fn lock_expires_unless_renewed_and_deliveries_end_at_the_limit() {
     assert_eq!(disabled, Some(ErrorCode::InvalidRecordState));
     assert_eq!(queue.acknowledge(&mut a, &[(0, 1, 1, &[ACCEPT])]), None);
     queue.pass_ms(30_000);
+    queue.pass_ms(100);
     assert_eq!(queue.stored(), (2, 0));
 }
 
@@ -165,6 +167,15 @@ fn offset_reset_is_applied_once_and_stored_before_any_delivery() {
         let mut b = queue.join("b");
         assert_eq!(queue.fetch(&mut b, &[]), [(0, start, 2, 1)], "{strategy}");
     }
+}
+
+#[test]
+fn new_group_starts_at_the_first_record_by_default() {
+    let mut queue = Queue::uninitialized(1, &[]);
+    queue.produce(0, 2);
+    queue.initialize(1, -1);
+    let mut a = queue.join("a");
+    assert_eq!(queue.fetch(&mut a, &[]), [(0, 0, 1, 1)]);
 }
 
 #[test]

@@ -84,7 +84,10 @@ impl Queue {
 
     fn start(media: Media, settings: &[(&str, &str)], seed: u64) -> World {
         let settings = [
-            &[("share.coordinator.state.topic.num.partitions", "1")],
+            &[
+                ("group.share.retry.backoff.ms", "0"),
+                ("share.coordinator.state.topic.num.partitions", "1"),
+            ],
             settings,
         ]
         .concat();
@@ -218,13 +221,16 @@ impl Queue {
     }
 
     fn produce_with_acks(&mut self, index: i32, count: usize, acks: i16) {
-        use produce_request::{PartitionProduceData, TopicProduceData};
         let mut builder = Builder::new(BuilderSettings::default());
         for _ in 0..count {
             builder.append(self.world.now.wall.0, None, Some(&[7; 100]), &[]);
         }
-        let batch = builder.finish();
-        let records = Some(Records::Bytes(&batch));
+        self.produce_batch(index, &builder.finish(), acks);
+    }
+
+    fn produce_batch(&mut self, index: i32, batch: &[u8], acks: i16) {
+        use produce_request::{PartitionProduceData, TopicProduceData};
+        let records = Some(Records::Bytes(batch));
         let request = ProduceRequest {
             acks,
             timeout_ms: WAIT_MS,
