@@ -221,6 +221,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="OttlaDeadLettersFailing"}', value: 1}
 
+  - name: new dead letters are reported
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_dead_letters_total{job="ottla", instance="a"}', values: '0x4 1x25'}
+      - {series: 'ottla_dead_letters_total{job="ottla", instance="b"}', values: '7x30'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaDeadLetters", instance="a"}', value: 1}
+
   - name: uploads are reported after five minutes without progress
     interval: 1m
     input_series:

@@ -188,6 +188,13 @@ groups:
         annotations:
           summary: "The lag of group {{ $labels.consumergroup }} in {{ $labels.topic }} may be too low."
           description: The coordinator cannot reach the leaders of some partitions. Run `ottla doctor`.
+      - alert: OttlaDeadLetters
+        expr: increase(ottla_dead_letters_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues on {{ $labels.instance }} have given up jobs in the last hour."
+          description: Run `ottla doctor` for the dead-letter topics that have them.
       - alert: OttlaDeadLettersFailing
         expr: ottla_dead_letter_failing_partitions > 0
         for: 5m

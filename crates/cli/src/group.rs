@@ -66,7 +66,7 @@ pub(crate) enum Command {
     },
     /// Show or change the configs of a group (Kafka 4.0 and later)
     #[command(
-        after_help = "Examples:\n  ottla group config workers --all\n  ottla group config workers -c share.auto.offset.reset=earliest"
+        after_help = "Examples:\n  ottla group config workers --all\n  ottla group config workers -c share.delivery.count.limit=10"
     )]
     Config {
         /// The group; it need not exist

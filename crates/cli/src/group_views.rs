@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use crate::context::Context;
 use crate::error::{Error, Failures, Result};
+use crate::group_dead_letters::{self, DeadLetters};
 use crate::output::{Table, cell};
 
 #[derive(Serialize)]
@@ -25,6 +26,15 @@ pub(crate) struct Group {
     /// The lag if the group reads the partitions without a committed offset from their start.
     max_lag: Option<i64>,
     offsets: Vec<Progress>,
+}
+
+/// A group as `describe` shows it.
+#[derive(Serialize)]
+struct Described<'a> {
+    #[serde(flatten)]
+    group: &'a Group,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    dead_letters: &'a [DeadLetters],
 }
 
 /// A partition of a topic in which the group has a committed offset or an assignment.
@@ -210,8 +220,17 @@ pub(crate) fn describe(names: Vec<String>, cx: &Context) -> Result {
     let mut failures = Failures::default();
     for (index, group) in fetch(names, &mut failures, cx)?.iter().enumerate() {
         let it = &group.description;
+        let is_share = it.group_type.eq_ignore_ascii_case("share");
+        let topics = group.offsets.iter().map(|it| &*it.id.topic);
+        let dead_letters = &match is_share {
+            true => group_dead_letters::fetch(&it.group, topics, cx)?,
+            false => Vec::new(),
+        };
         cx.out.separate(index)?;
-        cx.out.object(group)?;
+        cx.out.object(&Described {
+            group,
+            dead_letters,
+        })?;
         cx.out.fields(&[
             ("Group", it.group.clone()),
             ("Type", it.group_type.clone()),
@@ -224,7 +243,7 @@ pub(crate) fn describe(names: Vec<String>, cx: &Context) -> Result {
         cx.out.section(&offset_table(group))?;
         let unread = |it: &&Progress| it.offset.is_none() && Some(0) < it.max_lag;
         if let unread @ 1.. = group.offsets.iter().filter(unread).count() {
-            let setting = match it.group_type.eq_ignore_ascii_case("share") {
+            let setting = match is_share {
                 true => "share.auto.offset.reset",
                 false => "auto.offset.reset",
             };
@@ -233,6 +252,7 @@ pub(crate) fn describe(names: Vec<String>, cx: &Context) -> Result {
                 count(unread, "partition")
             ))?;
         }
+        cx.out.section(&group_dead_letters::table(dead_letters))?;
         let header = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS"];
         let members = Table::of(&it.members, header, |it| {
             let (instance, partitions) = (cell(it.instance_id.as_ref()), summarize(&it.partitions));

@@ -20,6 +20,7 @@ mod escape;
 mod feature;
 mod flags;
 mod group;
+mod group_dead_letters;
 mod group_views;
 pub mod input;
 mod interrupt;

@@ -6,6 +6,7 @@
 mod brokers;
 mod cleanup;
 mod corruption;
+mod dead_letters;
 mod finding;
 mod groups;
 mod replicas;
@@ -52,6 +53,7 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     standby::check(later, &mut findings);
     transactions::check(earlier, later, &mut findings);
     groups::check(earlier, later, &mut findings);
+    findings.extend(dead_letters::stored(later));
     findings.extend(cleanup::endangered_state(later));
     findings.extend(cleanup::unprotected_state(later));
     findings.extend(cleanup::future_timestamps(later));

@@ -283,6 +283,20 @@ fn one_deleted_offset_may_be_a_marker_and_is_no_problem() {
 }
 
 #[test]
+fn dead_letters_are_reported_until_their_topic_is_trimmed() {
+    for (start, expected) in [(2, &["dead-letters"][..]), (5, &[])] {
+        let mut now = healthy();
+        let offsets = Offsets {
+            start,
+            end: 5,
+            stable: 5,
+        };
+        (now.offsets).insert(TopicPartition::new("ottla-dlq.jobs.workers", 0), offsets);
+        assert_eq!(names(&now, &now), expected);
+    }
+}
+
+#[test]
 fn uploads_are_stalled_after_five_minutes_even_if_their_size_is_unknown() {
     let diagnosed = |lag_ms, pending_bytes| {
         let mut now = healthy();
