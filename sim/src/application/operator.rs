@@ -2,31 +2,18 @@
 //! calls may fail, but each must end.
 
 use ottla_client_core::admin::{
-    AlterConfigs, CreatePartitions, CreateTopic, DeleteRecords, DeleteTopic, ElectLeaders,
-    Operation, PartitionOffset, ReassignPartition, Resource,
+    CreatePartitions, CreateTopic, DeleteRecords, DeleteTopic, ElectLeaders, Operation,
+    PartitionOffset, ReassignPartition,
 };
 use ottla_client_core::{ErrorCode, Role};
 
 use super::handle::{Env, FOREVER, Handle};
-use crate::script::applications::{Action, Application, Program, SHARE_GROUP, Topic, TopicScript};
+use crate::script::applications::{Action, Topic, TopicScript};
 use crate::script::{MS, SECOND};
 
 /// Runs until the other applications have finished.
 pub async fn run(env: Env, topics: Vec<TopicScript>) -> bool {
     let admin = env.start(Role::Admin);
-    let is_worker = |it: &Application| matches!(it.program, Program::Worker { .. });
-    let reset = AlterConfigs {
-        resource: Resource::Group(SHARE_GROUP.to_owned()),
-        configs: [(
-            "share.auto.offset.reset".to_owned(),
-            Some("earliest".to_owned()),
-        )]
-        .into(),
-        validate_only: false,
-    };
-    while env.run.applications.iter().any(is_worker) && !call(&admin, reset.clone()).await {
-        env.sleep(200 * MS).await;
-    }
     for topic in &topics {
         create(&admin, topic).await;
     }

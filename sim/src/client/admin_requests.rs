@@ -43,9 +43,7 @@ impl Client {
         let (key, broker) = match *operation {
             Operation::Reassign { .. } => (ApiKey::AlterPartitionReassignments, None),
             Operation::CreatePartitions { .. } => (ApiKey::CreatePartitions, None),
-            Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
-                (ApiKey::UpdateFeatures, None)
-            }
+            Operation::Upgrade { .. } => (ApiKey::UpdateFeatures, None),
             Operation::DescribeProducers { broker, .. } => {
                 (ApiKey::DescribeProducers, Some(broker))
             }
@@ -68,9 +66,9 @@ impl Client {
     }
 }
 
-fn encode_upgrade(frame: Frame, feature: &str, level: i16, timeout_ms: i32) -> Bytes {
+fn encode_upgrade(frame: Frame, level: i16, timeout_ms: i32) -> Bytes {
     let update = FeatureUpdateKey {
-        feature: feature.into(),
+        feature: "metadata.version".into(),
         max_version_level: level,
         ..Default::default()
     };
@@ -170,12 +168,9 @@ fn encode(frame: Frame, operation: &Operation, timeout_ms: i32) -> Bytes {
         Operation::CreatePartitions { topic, count } => {
             encode_growth(frame, *topic, *count, timeout_ms)
         }
-        Operation::Upgrade { level } => {
-            encode_upgrade(frame, "metadata.version", *level, timeout_ms)
-        }
+        Operation::Upgrade { level } => encode_upgrade(frame, *level, timeout_ms),
         Operation::DescribeProducers { place, .. } => encode_producers(frame, *place),
         Operation::MoveReplica { place, dir, .. } => encode_move(frame, *place, *dir),
-        Operation::EnableDeadLetters => encode_upgrade(frame, "share.version", 2, timeout_ms),
         _ => {
             let request = ElectLeadersRequest {
                 timeout_ms,

@@ -87,7 +87,6 @@ impl Client {
             | Operation::ElectLeaders
             | Operation::CreatePartitions { .. }
             | Operation::Upgrade { .. }
-            | Operation::EnableDeadLetters
             | Operation::AlterConfig { .. } => TaskKind::Admin(index),
             Operation::InitProducerId => TaskKind::ProducerId { renew: true },
             Operation::Produce { places, acks, .. } => {

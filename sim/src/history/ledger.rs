@@ -315,7 +315,7 @@ impl Ledger {
         let written = &self.written_in_transactions;
         let is_it = |(of, at): &(Arc<str>, i32)| **of == *topic && *at == index;
         [group_log::TOPIC, transactions::TOPIC, share_log::TOPIC].contains(&topic)
-            || topic.starts_with(Place::DEAD_LETTER_PREFIX)
+            || Place::has_dead_letters(topic)
             || topic.starts_with(NAMESPACE)
             || written.iter().chain(&self.added_to_transactions).any(is_it)
     }

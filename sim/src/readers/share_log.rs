@@ -22,6 +22,10 @@ pub const ARCHIVING: i8 = 3;
 /// The delivery state of any other finished record.
 pub const ARCHIVED: i8 = 4;
 
+/// Leaders add this to the stored delivery count of an archived record, and of an available one
+/// that is in fact Archiving.
+const GIVEN_UP: i16 = 1_000;
+
 /// A share partition: a group and a partition.
 pub type Key = (Arc<str>, Partition);
 /// A delivery count and a delivery state. Of two for the same offset, the greater one applies.
@@ -69,6 +73,11 @@ impl State {
                 return Err(format!("{first}..={last} is invalid after offset {next}"));
             }
             next = last + 1;
+            let mark = match mark {
+                (count @ GIVEN_UP.., AVAILABLE) => (count - GIVEN_UP, ARCHIVING),
+                (count @ GIVEN_UP.., state) => (count - GIVEN_UP, state),
+                plain => plain,
+            };
             marks.extend((first.max(start)..next).map(|offset| (offset, mark)));
         }
         Ok(State {

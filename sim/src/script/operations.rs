@@ -107,6 +107,12 @@ impl Place {
     /// The prefix that brokers require of a dead-letter topic's name.
     pub const DEAD_LETTER_PREFIX: &str = "dlq.";
 
+    /// Whether a topic is a dead-letter topic, named by a group or automatic.
+    pub fn has_dead_letters(topic: &str) -> bool {
+        topic.starts_with(Place::DEAD_LETTER_PREFIX)
+            || ottla_metadata::config::dead_letters::is_automatic(topic)
+    }
+
     /// A partition of the topic with this number.
     pub const fn new(topic: u32, partition: i32) -> Place {
         Place { topic, partition }
@@ -229,8 +235,6 @@ pub enum Operation {
     Upgrade {
         level: i16,
     },
-    /// Raises `share.version` to 2.
-    EnableDeadLetters,
     /// Sets a dynamic config, or deletes it if there is no value.
     AlterConfig {
         resource: ConfigResource,

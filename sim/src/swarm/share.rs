@@ -14,7 +14,7 @@ use crate::script::{
 const FIRST_TOPIC: u32 = 1;
 
 /// Settings and their ranges.
-const SETTINGS: [(&str, u64, u64); 13] = [
+const SETTINGS: [(&str, u64, u64); 14] = [
     ("group.share.min.record.lock.duration.ms", 1_000, 1_000),
     ("group.share.record.lock.duration.ms", 1_000, 5_000),
     ("group.share.min.heartbeat.interval.ms", 100, 100),
@@ -23,6 +23,7 @@ const SETTINGS: [(&str, u64, u64); 13] = [
     ("group.share.session.timeout.ms", 1_500, 6_000),
     ("group.share.assignment.interval.ms", 0, 1_000),
     ("group.share.delivery.count.limit", 2, 6),
+    ("group.share.retry.backoff.ms", 0, 10),
     ("group.share.partition.max.record.locks", 100, 400),
     ("share.coordinator.state.topic.num.partitions", 1, 3),
     (
@@ -220,9 +221,9 @@ impl Generator<'_> {
     fn configure_group(&mut self, script: &Script, group: u32) {
         let limit = script.setting("group.share.delivery.count.limit");
         let (limit, topic) = (limit.unwrap_or(5) + 2, Place::DEAD_LETTERS + group);
-        let has_dead_letters = self.stream.coin();
-        let configs = self.group_configs(limit, has_dead_letters.then_some(topic));
-        if has_dead_letters && !self.stream.one_in(4) {
+        let names_topic = self.stream.one_in(3);
+        let configs = self.group_configs(limit, names_topic.then_some(topic));
+        if names_topic && !self.stream.one_in(4) {
             let settings = vec![
                 ("errors.deadletterqueue.group.enable".into(), "true".into()),
                 ("max.message.bytes".into(), (2 << 20).to_string()),
@@ -236,8 +237,6 @@ impl Generator<'_> {
             self.operator.push((self.setup, create));
         }
         let at = (self.setup + self.start) / 2;
-        self.operator
-            .extend(has_dead_letters.then_some((at, Operation::EnableDeadLetters)));
         for (name, value) in configs {
             let resource = ConfigResource::ShareGroup(group);
             let alter = Operation::alter_config(resource, name, Some(value));
@@ -253,20 +252,22 @@ impl Generator<'_> {
     ) -> Vec<(&'static str, String)> {
         let mut configs = Vec::new();
         let mut set = |name, value: &dyn ToString| configs.push((name, value.to_string()));
-        if !self.stream.one_in(4) {
-            set("share.auto.offset.reset", &"earliest");
+        if self.stream.one_in(4) {
+            set("share.auto.offset.reset", &"latest");
         }
-        if !self.stream.one_in(3) {
-            set("share.isolation.level", &"read_committed");
+        if self.stream.one_in(3) {
+            set("share.isolation.level", &"read_uncommitted");
         }
         if self.stream.one_in(6) {
             set("share.delivery.count.limit", &limit);
         }
         if let Some(topic) = dead_letters.map(Place::topic_name) {
             set("errors.deadletterqueue.topic.name", &topic);
+        } else if self.stream.one_in(4) {
+            set("errors.deadletterqueue.topic.name", &"");
         }
-        if self.stream.coin() {
-            set("errors.deadletterqueue.copy.record.enable", &true);
+        if self.stream.one_in(4) {
+            set("errors.deadletterqueue.copy.record.enable", &false);
         }
         let has_backoff = self.stream.coin();
         let first_ms = self.stream.size(10, 300);

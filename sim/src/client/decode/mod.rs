@@ -428,9 +428,7 @@ fn admin(reader: &mut Reader<'_>, version: i16, operation: &Operation) -> Decode
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             first_error(0, partitions.map(|it| it.error_code))
         }
-        Operation::Upgrade { .. } | Operation::EnableDeadLetters => {
-            UpdateFeaturesResponse::decode(reader, version)?.error_code
-        }
+        Operation::Upgrade { .. } => UpdateFeaturesResponse::decode(reader, version)?.error_code,
         _ => ElectLeadersResponse::decode(reader, version)?.error_code,
     };
     Ok(Reply::Admin { error })

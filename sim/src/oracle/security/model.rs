@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use ottla_api_cases::{Need, resource_name};
 use ottla_metadata::acl::ResourceType;
+use ottla_metadata::config::dead_letters;
 use ottla_protocol::ApiKey;
 
 use super::facts::{Fact, Facts, rules};
@@ -75,6 +76,24 @@ impl Subject<'_> {
 
     /// Whether an operation on a resource is allowed.
     pub fn has(&self, operation: AclOperation, kind: ResourceKind, name: &str) -> bool {
+        let source = dead_letters::source_topic(name).filter(|_| kind == Topic);
+        let Some(source) = source.filter(|_| self.user != ADMIN) else {
+            return self.has_by_name(operation, kind, name);
+        };
+        let is_denied = rules(self.facts).any(|it| {
+            (it.kind, it.permission) == (Topic, Permission::Deny)
+                && it.covers(name)
+                && self.is_named(it, operation)
+        });
+        let needed = if operation == Create {
+            AlterConfigs
+        } else {
+            operation
+        };
+        !is_denied && self.has_by_name(needed, Topic, source)
+    }
+
+    fn has_by_name(&self, operation: AclOperation, kind: ResourceKind, name: &str) -> bool {
         let implying: &[AclOperation] = match operation {
             Describe => &[Read, Write, Delete, Alter],
             DescribeConfigs => &[AlterConfigs],

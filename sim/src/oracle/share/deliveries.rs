@@ -116,13 +116,14 @@ fn check_backoff(
     offset: i64,
     failures: i16,
 ) -> Result<(), String> {
+    let backoff_ms = |count| sources::backoff_ms(scene, scene.observer.image(), group, count);
     let (Some(failed_at), Some(since)) = (
         partition.marked_at.get(&offset),
-        partition.backoff_since.get(&sent.node),
+        partition.backoff_since.get(&(sent.node, backoff_ms(1))),
     ) else {
         return Ok(());
     };
-    let due_ms = sources::backoff_ms(scene.observer.image(), group, failures);
+    let due_ms = backoff_ms(failures);
     let waited_ms = (scene.at - failed_at) / MS;
     // The node's clock may run fast.
     if since < failed_at && waited_ms + 1 < due_ms * 9 / 10 {

@@ -18,7 +18,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_protocol::{ErrorCode, Uuid};
+use ottla_protocol::ErrorCode;
 
 use super::{Oracle, Rest, Scene, Verdict, Violation, fired};
 use crate::history::share::{Delivery, SessionRequest, ShareRequest, ShareResponse};
@@ -56,8 +56,8 @@ pub struct ShareGroups {
     unchecked: Vec<(Partition, StoredBatch)>,
     /// The requests to alter or delete offsets, by number, unless they were rejected.
     changes: BTreeMap<u64, (Arc<str>, ShareRequest)>,
-    /// The groups that a leader without `share.auto.offset.reset=earliest` may have served.
-    may_start_late: BTreeSet<Arc<str>>,
+    /// The groups that a leader with `read_committed` may have served.
+    may_skip_aborted: BTreeSet<Arc<str>>,
     /// The fetches in flight whose broker knew that the group has `read_committed`.
     reads_committed: BTreeSet<u64>,
     attempts: Attempts,
@@ -231,9 +231,7 @@ impl ShareGroups {
                     self.groups.on_record(scene.at, &key, value.as_deref());
                 }
             }
-            name if name.starts_with(Place::DEAD_LETTER_PREFIX) => {
-                self.on_dead_letters(scene, &bytes())?
-            }
+            name if Place::has_dead_letters(name) => self.on_dead_letters(scene, &bytes())?,
             name if self.topics.contains(name) => self.source(partition).on_batch(scene, &bytes()),
             _ => {}
         }
@@ -248,11 +246,8 @@ impl ShareGroups {
             let is_origin = |(key, partition): (&Key, &SharePartition)| {
                 let source = &self.sources[&key.1];
                 let record = source.records.get(&origin.offset);
-                // The header names a deleted topic by its id.
-                let is_deleted = scene.truth(key.1).is_none();
-                let has_id = *origin.topic == *Uuid(key.1.topic).to_string();
                 (&key.0, key.1.index) == (&origin.group, origin.index)
-                    && (source.topic == origin.topic || is_deleted && has_id)
+                    && source.topic == origin.topic
                     && partition.archiving.contains(&origin.offset)
                     && (record.is_some_and(|it| id.is_none() || it.id == id)
                         || record.is_none() && !sources::is_observed(scene, &source.topic)
@@ -295,7 +290,7 @@ impl ShareGroups {
         (partition.requested, partition.is_added) = (requested, is_added);
         partition.is_initializing = self.groups.is_initializing(&key);
         partition.leader_epoch = partition.leader_epoch.max(leader_epoch);
-        partition.may_start_late = self.may_start_late.contains(&key.0);
+        partition.may_skip_aborted = self.may_skip_aborted.contains(&key.0);
         let of = (&key, &*self.sources.entry(key.1).or_default());
         let result = partition.on_change(scene, of, change);
         let failed = partition.unacknowledged.drain(..);
@@ -315,23 +310,20 @@ impl ShareGroups {
             return;
         };
         match request {
-            ShareRequest::Heartbeat { .. } => self.dead_letters.watch(scene, group),
+            ShareRequest::Heartbeat { .. } => {}
             ShareRequest::Session(request) => {
                 let image = scene.broker.map(|it| it.image());
-                let reset =
-                    image.and_then(|it| sources::config(it, group, "share.auto.offset.reset"));
-                if image.is_some() && reset != Some("earliest") {
-                    self.may_start_late.insert(Arc::clone(group));
-                }
                 if image.is_some_and(|it| sources::reads_committed(it, group)) {
+                    self.may_skip_aborted.insert(Arc::clone(group));
                     self.reads_committed.insert(sent.number);
                 }
                 for (partition, acks) in &request.parts {
                     let partition = self.partitions.entry((Arc::clone(group), *partition));
                     let partition = partition.or_default();
                     partition.acknowledged.extend(acks);
-                    if image.is_some_and(|it| 0 < sources::backoff_ms(it, group, 1)) {
-                        partition.backoff_since.entry(sent.node).or_insert(scene.at);
+                    if let Some(image) = image {
+                        let known = (sent.node, sources::backoff_ms(scene, image, group, 1));
+                        partition.backoff_since.entry(known).or_insert(scene.at);
                     }
                 }
                 self.locks.on_request(group, sent, request);
@@ -402,7 +394,9 @@ impl ShareGroups {
     ) -> Verdict {
         let opened_at = self.locks.on_served(scene.at, sent, request);
         let opened_at = opened_at.map_err(|what| Violation::new(LOCKS, what))?;
-        let reads_committed = self.reads_committed.remove(&sent.number);
+        // The config may have changed while the fetch waited.
+        let reads_committed = self.reads_committed.remove(&sent.number)
+            && sources::reads_committed(scene.observer.image(), group);
         let records = parts
             .iter()
             .map(|it| it.offsets().filter(|at| it.record(at.0).is_some()).count());

@@ -4,6 +4,7 @@
 //! - The start offset passes, and a state batch finishes, only records that a consumer has accepted
 //!   or rejected, that have reached the delivery limit, or that cannot be delivered: deleted,
 //!   compacted, or aborted under `read_committed`.
+//! - A group starts at the first record, unless it has `share.auto.offset.reset=latest`.
 //! - A delivery count grows by one per write, and no available record has reached the limit.
 //! - The delivery complete count matches the state batches.
 //! - A partition that is added to a consumed topic starts at offset 0.
@@ -21,14 +22,6 @@ use crate::history::share::Acknowledge;
 use crate::oracle::Scene;
 use crate::readers::share_log::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Change, Key, State};
 use crate::script::Nanos;
-
-/// A record that needs a dead letter if its group has a dead-letter topic.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Failed {
-    pub offset: i64,
-    /// When it was stored as Archiving, if it was.
-    pub archiving_since: Option<Nanos>,
-}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharePartition {
@@ -55,12 +48,12 @@ pub(super) struct SharePartition {
     pub used_at: Option<Nanos>,
     /// When a leader may last have read the state.
     pub read_at: Nanos,
-    /// Whether a leader without `share.auto.offset.reset=earliest` may have got a fetch.
-    pub may_start_late: bool,
+    /// Whether a leader with `read_committed` may have got a fetch.
+    pub may_skip_aborted: bool,
     /// Whether the partition was added to a topic that its group was consuming.
     pub is_added: bool,
-    /// When each node was first seen with the group's retry backoff.
-    pub backoff_since: BTreeMap<NodeId, Nanos>,
+    /// When each node was first seen with each value of the group's retry backoff.
+    pub backoff_since: BTreeMap<(NodeId, u64), Nanos>,
     /// Whether its group lists it as initializing.
     pub is_initializing: bool,
     /// The highest leader epoch that it has stored.
@@ -83,13 +76,13 @@ impl SharePartition {
         self.state.as_ref().filter(|_| is_known)
     }
 
-    /// Applies a committed record, and returns the records that it archives after they failed.
+    /// Applies a committed record, and returns the offsets that it archives after they failed.
     pub fn on_change(
         &mut self,
         scene: &Scene<'_>,
         (key, source): (&Key, &Source),
         change: Change,
-    ) -> Result<Vec<Failed>, String> {
+    ) -> Result<Vec<i64>, String> {
         let is_read = !matches!(change, Change::Snapshot { is_idle: true, .. });
         let before = self.state.take();
         let after = match (change, &before) {
@@ -188,10 +181,10 @@ impl SharePartition {
     fn check_progress(
         &mut self,
         scene: &Scene<'_>,
-        (key @ (group, partition), source): (&Key, &Source),
+        ((group, partition), source): (&Key, &Source),
         before: &State,
         after: &State,
-    ) -> Result<Vec<Failed>, String> {
+    ) -> Result<Vec<i64>, String> {
         let Some(truth) = sources::truth(scene, *partition) else {
             return Ok(Vec::new());
         };
@@ -204,7 +197,8 @@ impl SharePartition {
             return Err(format!("{after:?} passes the high watermark"));
         }
         let (least, most) = sources::delivery_limits(scene, group);
-        let chooses_start = before.start < 0 && self.may_start_late;
+        let reset = sources::config(scene.observer.image(), group, "share.auto.offset.reset");
+        let chooses_start = before.start < 0 && reset == Some("latest");
         let first = if chooses_start {
             after.start
         } else {
@@ -217,7 +211,8 @@ impl SharePartition {
         for (offset, mark) in passed.chain(marked.map(|(offset, mark)| (*offset, Some(*mark)))) {
             let (count, was) = before.mark(offset);
             let is_sent = |kind| self.acknowledged.contains(&(offset, kind));
-            let is_void = source.may_be_void(scene, key, offset);
+            let is_void = source.may_be_void(scene, *partition, offset)
+                || (self.may_skip_aborted && source.is_aborted(offset));
             let has_failed = is_sent(Acknowledge::Reject) || least <= count + 1;
             let is_justified = match (was, mark.map(|it| it.1)) {
                 (ACKNOWLEDGED | ARCHIVED, state) => state.is_none(),
@@ -248,12 +243,7 @@ impl SharePartition {
             let is_accepted = mark.is_none() && is_sent(Acknowledge::Accept);
             let is_archived = mark.is_none_or(|it| it.1 == ARCHIVED);
             if is_archived && !is_void && (was == ARCHIVING || was == AVAILABLE && !is_accepted) {
-                let since = self.marked_at.get(&offset).filter(|_| was == ARCHIVING);
-                let archiving_since = since.copied();
-                failed.push(Failed {
-                    offset,
-                    archiving_since,
-                });
+                failed.push(offset);
             }
         }
         Ok(failed)

@@ -8,7 +8,6 @@ use ottla_metadata::{Image, Resource, resource_type};
 use crate::history::{Partition, RecordId};
 use crate::oracle::Scene;
 use crate::readers::observer::PartitionTruth;
-use crate::readers::share_log::Key;
 use crate::script::Nanos;
 
 /// A committed record that is not a control record.
@@ -60,16 +59,20 @@ impl Source {
         }
     }
 
-    /// Whether an offset may have no record that a group could process.
-    pub fn may_be_void(&self, scene: &Scene<'_>, (group, partition): &Key, offset: i64) -> bool {
+    /// Whether an offset may have no record that any group could process.
+    pub fn may_be_void(&self, scene: &Scene<'_>, partition: Partition, offset: i64) -> bool {
         self.records.get(&offset).is_none_or(|record| {
             scene
-                .truth(*partition)
+                .truth(partition)
                 .is_none_or(|it| offset < it.highest_start)
-                || record.is_visible == Some(false)
-                    && reads_committed(scene.observer.image(), group)
                 || self.may_be_compacted(scene, offset, record)
         })
+    }
+
+    /// Whether an offset belongs to an aborted transaction.
+    pub fn is_aborted(&self, offset: i64) -> bool {
+        let record = self.records.get(&offset);
+        record.is_some_and(|it| it.is_visible == Some(false))
     }
 
     /// Whether compaction may have removed a record.
@@ -101,7 +104,7 @@ pub(super) fn config<'a>(image: &'a Image, group: &str, name: &str) -> Option<&'
 }
 
 pub(super) fn reads_committed(image: &Image, group: &str) -> bool {
-    config(image, group, "share.isolation.level") == Some("read_committed")
+    config(image, group, "share.isolation.level") != Some("read_uncommitted")
 }
 
 /// The lowest and the highest delivery limit that a leader may apply. A group's own limit is never
@@ -114,9 +117,12 @@ pub(super) fn delivery_limits(scene: &Scene<'_>, group: &str) -> (i16, i16) {
 }
 
 /// The wait of a record that has failed `count` times.
-pub(super) fn backoff_ms(image: &Image, group: &str, count: i16) -> u64 {
+pub(super) fn backoff_ms(scene: &Scene<'_>, image: &Image, group: &str, count: i16) -> u64 {
     let number = |name| config(image, group, name).and_then(|it| it.parse::<u64>().ok());
-    let first = number("share.retry.backoff.ms").unwrap_or(0);
+    let inherited = scene.script.setting("group.share.retry.backoff.ms");
+    let first = number("share.retry.backoff.ms")
+        .or(inherited)
+        .unwrap_or(1_000);
     let max = number("share.retry.backoff.max.ms").unwrap_or(60_000);
     (1..count)
         .fold(first, |wait, _| (2 * wait).min(max))
