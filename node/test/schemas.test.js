@@ -209,8 +209,7 @@ describe('serializers', { concurrency: true, timeout: 300_000 }, () => {
   })
 
   test('a share consumer accepts no record that waits for its schema', async (t) => {
-    const { admin, shareConsumer, gate, gated, fill } = await start(t)
-    await admin.alterConfigs({ resource: { group: 'g' }, configs: { 'share.auto.offset.reset': 'earliest' } })
+    const { shareConsumer, gate, gated, fill } = await start(t)
     await fill(1)
     const client = shareConsumer({ valueDeserializer: gated.deserializer() })
     const poll = client.poll()

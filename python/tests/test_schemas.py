@@ -254,8 +254,6 @@ async def test_outage_or_cancellation_finishes_no_record(kafka: ottla.Broker, ga
 
 @gated
 async def test_commit_accepts_no_record_that_waits_for_its_schema(kafka: ottla.Broker, gate: Gate, registry: SchemaRegistry) -> None:
-    with ottla.Admin(kafka) as admin:
-        admin.alter_configs({"share.auto.offset.reset": "earliest"}, group="g")
     fill(kafka, 1)
     async with aio.ShareConsumer(kafka, group="g", topics=["t"], value_deserializer=registry.deserializer()) as consumer:
         poll = asyncio.ensure_future(consumer.poll())

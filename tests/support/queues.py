@@ -27,7 +27,7 @@ class Cluster(launcher.Cluster):
 
     def configure_group(self, configs: dict[str, str]) -> None:
         entries = [admin.ConfigEntry(name, value, incremental_operation=admin.AlterConfigOpType.SET)
-                   for name, value in {"share.auto.offset.reset": "earliest", **configs}.items()]
+                   for name, value in configs.items()]
         client = admin.AdminClient(self.servers)
         group = admin.ConfigResource(admin.ResourceType.GROUP, GROUP, incremental_configs=entries)
         client.incremental_alter_configs([group])[group].result(SECONDS)

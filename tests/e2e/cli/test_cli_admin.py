@@ -263,7 +263,7 @@ def test_quotas_are_set_and_removed(cli: Cli) -> None:
 @pytest.mark.parametrize(("command", "key", "value", "source"), [
     ("cluster config", "message.max.bytes", "2000000", "cluster"),
     ("cluster config --broker 1", "log.cleaner.backoff.ms", "20000", "broker"),
-    ("group config workers", "share.auto.offset.reset", "earliest", "group"),
+    ("group config workers", "share.auto.offset.reset", "latest", "group"),
 ])
 def test_config_is_set_and_unset(cli: Cli, command: str, key: str, value: str, source: str) -> None:
     def is_set() -> bool:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from brokers import Apache, Broker, Ottla, free_port, wait_until
 from commands import Cli
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import AcknowledgeType, Consumer, Producer, ShareConsumer
 from launcher import Cluster
 from secured import secure
 from test_server import small_disk  # noqa: F401
@@ -158,6 +158,34 @@ def test_retention_overtakes_a_group(cli: Cli, broker: Broker) -> None:
     finding = find(cli, "records-missed", "4 deleted records", "-b", broker.address)
     assert broker.address in finding["fix"]
     fix(cli, finding, "aging")
+
+
+def test_dead_letter_is_reported_and_runs_again_with_its_bytes(cli: Cli, broker: Broker) -> None:
+    letters, job = "ottla-dlq.jobs.workers", (b"\xffkey", b"\x00\xfejob", [("trace", b"\x80")])
+    cli("topic", "create", "jobs")
+    producer = Producer({"bootstrap.servers": broker.address})
+    producer.produce("jobs", key=job[0], value=job[1], headers=[*job[2]])
+    assert producer.flush(120) == 0
+    worker = ShareConsumer({"bootstrap.servers": broker.address, "group.id": "workers", "share.acknowledgement.mode": "explicit"})
+    worker.subscribe(["jobs"])
+
+    def take(verdict: AcknowledgeType) -> None:
+        [message] = wait_until(lambda: list(worker.poll(0.1)), "the job", seconds=120)
+        assert (message.key(), message.value(), list(message.headers() or [])[:1]) == job
+        worker.acknowledge(message, verdict)
+        assert not any(worker.commit_sync().values())
+
+    try:
+        take(AcknowledgeType.REJECT)
+        find(cli, "dead-letters", f"{letters} has 1")
+        [group] = cli.json("group", "describe", "workers")
+        assert group["dead_letters"] == [{"topic": letters, "partition": 0, "end_offset": 1, "records": 1}]
+        cli("produce", "jobs", "--json", "--repartition", stdin=cli("consume", letters, "--until", 1, "--raw", "--json"))
+        cli("topic", "trim", letters, "--before", 1, "--yes")
+        take(AcknowledgeType.ACCEPT)
+    finally:
+        worker.close()
+    assert "dead-letters" not in problems(cli)
 
 
 def test_stuck_group_names_the_member_and_the_transaction(cli: Cli, broker: Broker) -> None:

@@ -123,7 +123,7 @@ def test_group_commits_only_what_was_printed(cli: Cli, broker: Any, name: str) -
 
 def test_share_group_accepts_what_was_printed(cli: Cli, name: str) -> None:
     cli("produce", name, stdin=numbers(4))
-    cli("group", "config", name, "-c", "share.auto.offset.reset=earliest", "--yes")
+    cli("group", "config", name, "-c", "share.auto.offset.reset=earliest", "--yes")  # for Kafka
     printed = [cli("consume", name, "--share-group", name, "--count", 2) for _ in range(2)]
     assert sorted("".join(printed).split()) == ["0", "1", "2", "3"]
 
@@ -153,7 +153,6 @@ def test_several_topics_are_read_with_their_names(cli: Cli, broker: Any, name: s
 def test_new_topics_are_followed_and_deleted_ones_are_not_fatal(cli: Cli, broker: Any, name: str) -> None:
     old, new = f"{name}.old", f"{name}.new"
     cli("produce", old, stdin="1\n")
-    cli("group", "config", f"{name}-share", "-c", "share.auto.offset.reset=earliest", "--yes")
     pattern = ["--pattern", rf"{name}\..*"]
     selections = ([old, new], [old, new, "--group", f"{name}-named"], pattern, [*pattern, "--group", name], [*pattern, "--share-group", f"{name}-share"])
     consumers = [cli.start("consume", *it, "--count", 2) for it in selections]

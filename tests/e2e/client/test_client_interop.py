@@ -210,7 +210,7 @@ def check_share_consumer(address, admin):
     with join() as queue:
         assert sorted((it.offset, it.delivery_count) for it in islice(queue, 2)) == [(2, 2), (3, 2)]
         assert queue.commit() == {}
-    assert [it.lag for it in admin.list_group_lag("queue")] == [0]
+    wait_until(lambda: [it.lag for it in admin.list_group_lag("queue")] == [0], "the rejected record to be finished")
     admin.alter_share_group_offsets("queue", {("jobs", 0): 1})
     assert admin.list_group_offsets("queue") == [("jobs", 0, 1)]
     admin.delete_share_group_offsets("queue", ["jobs"])

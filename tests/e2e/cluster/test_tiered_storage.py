@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from brokers import Ottla, wait_until
 from commands import Cli
-from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import AcknowledgeType, Consumer, KafkaError, Message, Producer, ShareConsumer, TopicPartition
 from launcher import Cluster
 from secured import metrics_page
 from stores import QUICK, SECRET, SeaweedFs, outage
@@ -459,8 +459,19 @@ def test_a_share_group_reads_remote_records(single: Ottla, tmp_path: Path) -> No
     produce(single.address, range(1500))
     await_remote(single, 1500)
     cli = Cli(tmp_path, single.address)
-    cli("group", "config", "q", "-c", "share.auto.offset.reset=earliest")
     assert cli("consume", "t", "--share-group", "q", "-n", 1500).split() == [value(it).decode() for it in range(1500)]
+
+
+def test_a_rejected_remote_record_is_copied_to_its_dead_letter(single: Ottla, tmp_path: Path) -> None:
+    produce(single.address, range(1500))
+    await_remote(single, 1500)
+    worker = ShareConsumer({"bootstrap.servers": single.address, "group.id": "q", "share.acknowledgement.mode": "explicit"})
+    worker.subscribe(["t"])
+    for message in wait_until(lambda: list(worker.poll(0.1)), "records", seconds=120):
+        worker.acknowledge(message, AcknowledgeType.ACCEPT if message.offset() else AcknowledgeType.REJECT)
+    assert not any(worker.commit_sync().values())
+    worker.close()
+    assert Cli(tmp_path, single.address)("consume", "ottla-dlq.t.q", "-n", 1).split() == [value(0).decode()]
 
 
 def test_a_corrupt_manifest_does_not_stall_other_partitions(own: Own, store: Path) -> None:

@@ -68,6 +68,7 @@ def test_added_partition_is_read_from_its_start_after_a_failover(cluster: Cluste
 
 
 def test_share_group_reads_a_recreated_topic_from_its_start(cluster: Cluster) -> None:
+    cluster.configure_group({"share.auto.offset.reset": "latest"})
     consumer = confluent_kafka.ShareConsumer({**cluster.servers, "group.id": GROUP, "fetch.wait.max.ms": 50})
     values: set[Any] = set()
 

@@ -14,8 +14,6 @@ from wire import Connection
 
 pytestmark = pytest.mark.ottla_only
 
-DEAD_LETTERS = "dlq.jobs"
-UPGRADE = 1
 REASONS = {AcknowledgeType.REJECT: (b"1", b"Offset rejected by client."),
            AcknowledgeType.RELEASE: (b"2", b"Offset delivery count exceeded the threshold.")}
 
@@ -33,7 +31,6 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def test_state_survives_pruning_and_the_loss_of_each_node(cluster: Cluster) -> None:
-    cluster.configure_group({})
     cluster.drain(cluster.write(10))
     cluster.await_pruning()
     wait_until(cluster.fully_replicated, "all replicas to be in sync", SECONDS, pause=0.05)
@@ -47,12 +44,9 @@ def test_state_survives_pruning_and_the_loss_of_each_node(cluster: Cluster) -> N
     cluster.drain(cluster.write(10))
 
 
-def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster) -> None:
-    with Connection(cluster.nodes[1].address) as raw:
-        update = {"feature": "share.version", "max_version_level": 2, "upgrade_type": UPGRADE}
-        assert raw.ask("UpdateFeatures", 2, timeout_ms=30_000, feature_updates=[update], validate_only=False).error_code == 0
-    cluster.configure_group({"errors.deadletterqueue.topic.name": DEAD_LETTERS, "errors.deadletterqueue.copy.record.enable": "true",
-                             "share.delivery.count.limit": "2"})
+@pytest.mark.parametrize(("configs", "topic"), [({}, f"ottla-dlq.{TOPIC}.{GROUP}"), ({"errors.deadletterqueue.topic.name": "dlq.jobs"}, "dlq.jobs")])
+def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster, configs: dict[str, str], topic: str) -> None:
+    cluster.configure_group({**configs, "share.delivery.count.limit": "2"})
 
     def verdict(offset: int) -> AcknowledgeType:
         return (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT, AcknowledgeType.RELEASE)[offset % 3]
@@ -61,9 +55,9 @@ def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster) ->
     cluster.consume(verdict, lambda it: len(it) >= len(places) * 4 // 3)
     missing: set[Place] = {place for place in places if verdict(place[1]) in REASONS}
     expected = len(missing)
-    with Connection(cluster.leader(DEAD_LETTERS).address) as raw:
-        wait_until(lambda: raw.list_offset(DEAD_LETTERS, -1).offset >= expected, "the dead letters", SECONDS, pause=0.05)
-        letters = raw.records(DEAD_LETTERS)
+    with Connection(cluster.leader(topic).address) as raw:
+        wait_until(lambda: raw.list_offset(topic, -1).offset >= expected, "the dead letters", SECONDS, pause=0.05)
+        letters = raw.records(topic)
     for letter in letters:
         headers = {name.removeprefix("__dlq.errors."): value for name, value in letter.headers}
         index, offset = int(headers.pop("partition")), int(headers.pop("offset"))
@@ -75,7 +69,6 @@ def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster) ->
 
 
 def test_released_records_wait_for_their_backoff(cluster: Cluster) -> None:
-    cluster.configure_group({"share.retry.backoff.ms": "500"})
     places = cluster.write(1)
     times = []
 
@@ -86,11 +79,11 @@ def test_released_records_wait_for_their_backoff(cluster: Cluster) -> None:
     delivered = cluster.consume(release, lambda it: all(it.count(place) >= 3 for place in places))
     for place in places:
         first, second, third, *_ = (at for at, it in zip(times, delivered) if it == place)
-        assert second - first >= 0.5 and third - second >= 1
+        assert second - first >= 1 and third - second >= 2
 
 
 def test_poison_record_does_not_exhaust_the_records_of_other_leaders(cluster: Cluster) -> None:
-    cluster.configure_group({"share.delivery.count.limit": "2"})
+    cluster.configure_group({"share.delivery.count.limit": "2", "share.retry.backoff.ms": "0"})
     cluster.drain(cluster.write(1))
     places = cluster.write(1)
     leaders = [cluster.leader(TOPIC, index).address for index in range(PARTITIONS)]

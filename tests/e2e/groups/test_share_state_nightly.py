@@ -54,7 +54,7 @@ def test_coordinators_and_leaders_move_between_kafka_and_ottla(own: Callable[...
     quorum = {"controller.quorum.bootstrap.servers": f"127.0.0.1:{kafka.controller_port}"}
     cluster.add(OTTLA, "broker", {**settings, **quorum}, kind=lambda _, **options: own(name="ottla", kind=Ottla, **options)).start()
     cluster.create_topic(TOPIC, PARTITIONS, 1)
-    cluster.configure_group({})
+    cluster.configure_group({"share.auto.offset.reset": "earliest"})
     cluster.drain(cluster.write(5))
     for state, others in ((KAFKA, OTTLA), (OTTLA, KAFKA), (KAFKA, OTTLA)):
         move(cluster, STATE, 1, state)

@@ -443,9 +443,11 @@ def test_kafka_is_kept_out_of_a_directory_that_is_served(node):
 
 # ---- Groups of the newer protocols
 
+ACCEPT, REJECT = 1, 3
 
-def take_one_record(raw, member, topic_id):
-    """Acquires and accepts the next record of partition 0 in a share group, and returns its offset and delivery count."""
+
+def take_one_record(raw, member, topic_id, verdict=ACCEPT):
+    """Acquires and acknowledges the next record of partition 0 in a share group, and returns its offset and delivery count."""
     session = {"group_id": member.group, "member_id": member.id}
 
     def acquired():
@@ -454,7 +456,7 @@ def take_one_record(raw, member, topic_id):
         return [it for topic in response.responses for partition in topic.partitions for it in partition.acquired_records]
 
     [record] = brokers.wait_until(acquired, f"a record for {member.group}", 60)
-    accepted = [{"first_offset": record.first_offset, "last_offset": record.last_offset, "acknowledge_types": [1]}]
+    accepted = [{"first_offset": record.first_offset, "last_offset": record.last_offset, "acknowledge_types": [verdict]}]
     response = raw.ask("ShareAcknowledge", 2, **session, share_session_epoch=-1, topics=[
         {"topic_id": topic_id, "partitions": [{"partition_index": 0, "acknowledgement_batches": accepted}]}])
     assert response.responses[0].partitions[0].error_code == 0
@@ -487,6 +489,24 @@ def test_live_consumer_share_and_streams_groups_carry_over_in_both_directions(no
         if broker is kafka:
             assert complains(kafka, "stop") == []
         end(broker, "kill" if broker is kafka else "stop")
+
+
+def test_kafka_delivers_a_record_that_waits_for_its_dead_letter(node):
+    ottla, kafka = node(brokers.Ottla, **PATIENT), node(brokers.Apache, **PATIENT)
+    ottla.start()
+    with Connection(ottla.address, 60) as raw:
+        topic_id = raw.create("read", 2)
+        assert raw.produce("read", [b"v"]).error_code == 0
+        too_small = {"name": "ottla-dlq.read.workers", "num_partitions": 1, "replication_factor": 1, "assignments": [],
+                     "configs": [{"name": "max.message.bytes", "value": "1"}]}
+        assert raw.ask("CreateTopics", 7, timeout_ms=60_000, validate_only=False, topics=[too_small]).topics[0].error_code == 0
+        member = RawMember("Share", "workers", "read").join(raw)
+        assert take_one_record(raw, member, topic_id, REJECT) == (0, 1)
+    end(ottla, "stop")
+    kafka.start()
+    with Connection(kafka.address, 60) as raw:
+        assert take_one_record(raw, member, topic_id) == (0, 1002)
+    end(kafka, "kill")
 
 
 @pytest.mark.nightly
