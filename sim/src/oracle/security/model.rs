@@ -81,7 +81,8 @@ impl Subject<'_> {
             return self.has_by_name(operation, kind, name);
         };
         let is_denied = rules(self.facts).any(|it| {
-            (it.kind, it.permission) == (Topic, Permission::Deny)
+            it.kind == Topic
+                && it.permission == Permission::Deny
                 && it.covers(name)
                 && self.is_named(it, operation)
         });

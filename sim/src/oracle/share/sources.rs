@@ -16,7 +16,6 @@ pub(super) struct Record {
     pub id: Option<RecordId>,
     /// The hash of its key, value and headers.
     pub content: u64,
-    pub committed_at: Nanos,
     /// Whether `read_committed` consumers see it, or `None` while its transaction is open.
     pub is_visible: Option<bool>,
 }
@@ -51,7 +50,6 @@ impl Source {
                 let record = Record {
                     id,
                     content,
-                    committed_at: scene.at,
                     is_visible: (!batch.is_transactional()).then_some(true),
                 };
                 self.records.insert(offset, record);
