@@ -150,17 +150,12 @@ impl Logs {
         later.chain([before.last().map(|it| it.1)]).collect()
     }
 
-<<<<<<< HEAD
     pub fn on_created(&mut self, now: Nanos, partition: Partition, id: TopicPartition) {
         if is_volatile(&id) {
             self.incarnations.on_created(partition);
         }
-        if !id.topic.starts_with("__") {
-=======
-    pub fn on_created(&mut self, now: Nanos, id: TopicPartition) {
         // No application writes or reads dead letters. The oracles of share groups check them.
         if !id.topic.starts_with("__") && !Place::has_dead_letters(&id.topic) {
->>>>>>> 2d5ecf0f (sim: keep dead letters out of the applications' logs)
             let log = Log {
                 created_at: now,
                 is_compacted: self.is_compacted(&id.topic),
