@@ -9,7 +9,8 @@ pub enum BytesText {
     /// Base64, or the text of a decimal or a UUID.
     #[default]
     Readable,
-    /// One character for each byte, whatever the logical type, as in Avro's JSON encoding.
+    /// One character for each byte, whatever the logical type, as in Avro's JSON encoding. As
+    /// there, an object that names a branch of a union is always that branch.
     Latin1,
 }
 
@@ -41,8 +42,6 @@ pub enum Policy {
 pub struct Caveats {
     /// A string for binary data was decoded as Base64.
     pub base64: Option<Error>,
-    /// A string for the bytes of an Avro decimal or UUID was parsed as its text.
-    pub parsed: Option<Error>,
     /// A time was truncated to the field's unit, or a number was rounded to the field's type.
     pub rounded: Option<Error>,
 }
@@ -51,7 +50,6 @@ pub struct Caveats {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caveat {
     Base64,
-    Parsed,
     Truncated,
     Rounded,
 }
@@ -61,10 +59,6 @@ impl Caveats {
         let (slot, message) = match caveat {
             None => return,
             Some(Caveat::Base64) => (&mut self.base64, "the string is decoded as Base64"),
-            Some(Caveat::Parsed) => (
-                &mut self.parsed,
-                "the string is parsed as text, not as bytes",
-            ),
             Some(Caveat::Truncated) => {
                 (&mut self.rounded, "the time is finer than the field's unit")
             }

@@ -57,8 +57,10 @@ public class AvroOracle {
     }
 
     static void transcode(Schema reader, Schema writer, ObjectNode result) throws IOException {
-        byte[] data = encode(writer, generate(writer, 0));
+        Object value = generate(writer, 0);
+        byte[] data = encode(writer, value);
         result.put("data", HexFormat.of().formatHex(data));
+        result.put("json", toJson(writer, value));
         if (result.get("kinds").isEmpty()) {
             try {
                 Object resolved = new GenericDatumReader<>(writer, reader).read(null, DecoderFactory.get().binaryDecoder(data, null));
@@ -73,6 +75,14 @@ public class AvroOracle {
         ByteArrayOutputStream bytes = new ByteArrayOutputStream();
         new GenericDatumWriter<>(schema).write(value, EncoderFactory.get().directBinaryEncoder(bytes, null));
         return bytes.toByteArray();
+    }
+
+    static String toJson(Schema schema, Object value) throws IOException {
+        ByteArrayOutputStream text = new ByteArrayOutputStream();
+        Encoder encoder = EncoderFactory.get().jsonEncoder(schema, text);
+        new GenericDatumWriter<>(schema).write(value, encoder);
+        encoder.flush();
+        return text.toString(StandardCharsets.UTF_8);
     }
 
     static Object generate(Schema schema, int depth) {

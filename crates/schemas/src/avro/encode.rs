@@ -230,6 +230,9 @@ impl<'a> Encoder<'a> {
         value: &'a Value,
         path: &Path,
     ) -> Result<Choice<'a>, Error> {
+        if let Some(choice) = self.json_wrapper(branches, value, path)? {
+            return self.choose(branches, choice, path);
+        }
         let key = (branches.as_ptr(), std::ptr::from_ref(value));
         if let Some(outcome) = self.outcomes.get(&key).cloned() {
             return self.choose(branches, outcome?, path);
@@ -244,6 +247,48 @@ impl<'a> Encoder<'a> {
             self.outcomes.insert(key, outcome.clone());
         }
         outcome
+    }
+
+    fn is_avro_json(&self) -> bool {
+        self.bytes == BytesText::Latin1 && !self.in_default
+    }
+
+    /// The branch that Java's `JsonDecoder` selects by the first member of an object. No other
+    /// branch may take that object, even if this one rejects it.
+    fn json_wrapper(
+        &mut self,
+        branches: &[Id],
+        value: &'a Value,
+        path: &Path,
+    ) -> Result<Option<Choice<'a>>, Error> {
+        let (Value::Object(members), true) = (value, self.is_avro_json()) else {
+            return Ok(None);
+        };
+        let Some(((name, value), others)) = members.split_first() else {
+            return Ok(None);
+        };
+        self.budget.spend(branches.len(), path)?;
+        let is_named = |id: &Id| match &self.types[*id] {
+            branch if matches!(branch.kind, Kind::Null) => name == "null",
+            branch => wrapper_rank(branch, name) == Some(0),
+        };
+        match branches.iter().position(is_named) {
+            None => Ok(None),
+            Some(_) if name == "null" => Err(path.error("write the branch \"null\" as null")),
+            Some(_) if !others.is_empty() => Err(path.error(format_args!(
+                "the object names the branch {}, so it can have no other member",
+                quoted(name)
+            ))),
+            Some(index) => Ok(Some(Choice { index, value })),
+        }
+    }
+
+    /// Whether a string needs a wrapper to select this branch. Without one, it is not in Avro's
+    /// JSON encoding, so it may as well be Base64.
+    fn needs_wrapper(&self, branch: &Type, value: &Value) -> bool {
+        self.is_avro_json()
+            && matches!(value, Value::String(_))
+            && matches!(branch.kind, Kind::Bytes | Kind::Fixed(_))
     }
 
     /// Encodes the first choice that accepts the value. The error is that of the best choice.
@@ -336,6 +381,7 @@ impl<'a> Encoder<'a> {
             }
             let rank = match (&branch.kind, symbol(value)) {
                 (Kind::Enum(_), Some(_)) => Some((0, 0)),
+                _ if self.needs_wrapper(branch, value) => None,
                 _ => rank(branch, value.unnamed()),
             };
             ranked.extend(rank.map(|it| ((1, it.0, it.1), choice)));
@@ -354,6 +400,13 @@ impl<'a> Encoder<'a> {
         let labels = listed(branches.iter().map(|it| self.types[*it].label()));
         let rounds =
             |number| (branches.iter()).any(|it| would_round(&self.types[*it].kind, number));
+        let mut types = branches.iter().map(|it| &self.types[*it]);
+        if let Some(branch) = types.find(|it| self.needs_wrapper(it, value)) {
+            return path.error(format_args!(
+                "name the branch, as in {{{:?}: ...}}, and write one character for each byte",
+                branch.label()
+            ));
+        }
         match value.unnamed() {
             Value::Int(number) if rounds(*number) => path.error(format_args!(
                 "the union ({labels}) would round the integer {number}: to allow that, write \

@@ -46,12 +46,11 @@ pub fn encode(
             }
         }
         (Kind::Bytes | Kind::Fixed(_), Value::String(string)) if text == BytesText::Latin1 => {
-            put_binary(&of.kind, &latin1(string, value)?, out)?;
+            put_binary(&of.kind, &json_bytes(of, string, value)?, out)?;
         }
         (Kind::Bytes | Kind::Fixed(_), _) => {
             caveat = match (value, of.logical) {
                 (Value::String(string), None) if !string.is_empty() => Some(Caveat::Base64),
-                (Value::String(_), Some(_)) => Some(Caveat::Parsed),
                 _ => None,
             };
             put_binary(&of.kind, &bytes(of, value)?, out)?;
@@ -85,6 +84,28 @@ fn put_binary(kind: &Kind, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Error>
 fn latin1(text: &str, value: &Value) -> Result<Vec<u8>, Error> {
     let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
     bytes.map_err(|_| expected("characters up to \\u00FF", value))
+}
+
+/// The contents of a `bytes` or `fixed` value in Avro's JSON encoding. Java takes any bytes for a
+/// decimal. Those that are none are most likely its text, so they are rejected.
+fn json_bytes(of: &Type, text: &str, value: &Value) -> Result<Vec<u8>, Error> {
+    let bytes = latin1(text, value)?;
+    let decimal = match of.logical {
+        // The text of a UUID has 36 characters, so it cannot be taken for the bytes.
+        Some(Logical::Uuid) if bytes.len() != 16 => return Ok(value.to_uuid()?.into()),
+        Some(Logical::Decimal { precision, scale }) => Decimal::from_bytes(&bytes, scale as i64)
+            .and_then(|it| it.fitted(precision, scale))
+            .map(drop),
+        Some(Logical::BigDecimal) => from_bytes(&bytes, of.logical).map(drop),
+        _ => Ok(()),
+    };
+    decimal.map(|()| bytes).map_err(|_| {
+        Error::new(format!(
+            "in Avro's JSON encoding, a string has a decimal's bytes, and those of {} do not fit \
+             the type: send the bytes, or a number without quotes",
+            value.describe()
+        ))
+    })
 }
 
 /// Encodes a default from a schema. Defaults ignore logical types, and have one character for each

@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::{encoded, unhex};
 use crate::avro::{Avro, binary, text};
-use crate::{Format, Schema, Value};
+use crate::{BytesText, Format, Schema, Value};
 
 const SAMPLE: &str = include_str!("../../../../../tests/vectors/avro-1.12.1/pairs.jsonl");
 
@@ -17,6 +17,7 @@ struct Case {
     canonical: Option<String>,
     kinds: Option<BTreeSet<String>>,
     data: Option<String>,
+    json: Option<String>,
     resolved: Option<String>,
 }
 
@@ -81,6 +82,7 @@ fn replay(case: &Case) -> Result<(), String> {
     let value = writer.decode_lossless(&data).map_err(|it| it.to_string())?;
     let value = Value::from_json(value.to_json().as_bytes()).unwrap();
     same("bytes", &encoded(&writer, &value)?, &data)?;
+    check_json(&writer, case, &data)?;
     if let Some((_, shorter)) = data.split_last().filter(|_| !writer.is_raw()) {
         same("truncated", writer.decode(shorter, None).ok(), None)?;
     }
@@ -91,6 +93,16 @@ fn replay(case: &Case) -> Result<(), String> {
         same("resolved", own, java)?;
     }
     Ok(())
+}
+
+/// The value in Avro's JSON encoding has the same bytes as in Java.
+fn check_json(writer: &Avro, case: &Case, data: &[u8]) -> Result<(), String> {
+    let json = case.json.as_ref().expect("a case with data has its JSON");
+    let value = Value::from_json(json.as_bytes()).unwrap();
+    let mut out = Vec::new();
+    let result = writer.encode(&value, BytesText::Latin1, &mut out);
+    result.map_err(|it| it.to_string())?;
+    same("bytes of the JSON encoding", &out[..], data)
 }
 
 fn payload(schema: &Avro, hex: &str) -> Vec<u8> {

@@ -2,6 +2,7 @@
 
 mod evolution;
 mod java;
+mod json_encoding;
 mod limits;
 mod reports;
 mod schemas;

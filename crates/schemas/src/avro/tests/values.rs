@@ -335,16 +335,16 @@ fn conversions_are_reported_only_for_the_chosen_branch() {
     );
     let union = format!("[{},{}]", record("A", a), record("B", b));
     for (kind, value, expected) in [
-        ("'bytes'", "'test'", [true, false, false]),
-        (DECIMAL, "'09'", [false, true, false]),
-        (millis, "'1970-01-01T00:00:00.0001Z'", [false, false, true]),
-        (millis, "'1970-01-01T00:00:00.001Z'", [false; 3]),
-        ("'float'", "16777217", [false, false, true]),
-        ("'float'", "0.1", [false; 3]),
-        (&union, "{'x':'test','y':''}", [false; 3]),
+        ("'bytes'", "'test'", [true, false]),
+        (DECIMAL, "'09'", [false; 2]),
+        (millis, "'1970-01-01T00:00:00.0001Z'", [false, true]),
+        (millis, "'1970-01-01T00:00:00.001Z'", [false; 2]),
+        ("'float'", "16777217", [false, true]),
+        ("'float'", "0.1", [false; 2]),
+        (&union, "{'x':'test','y':''}", [false; 2]),
     ] {
         let found = schema(kind).encode(&json(value), BytesText::Readable, &mut Vec::new());
-        let found = found.map(|it| [it.base64, it.parsed, it.rounded].map(|it| it.is_some()));
+        let found = found.map(|it| [it.base64, it.rounded].map(|it| it.is_some()));
         assert_eq!(found, Ok(expected), "{kind} {value}");
     }
 }
