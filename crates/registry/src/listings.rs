@@ -1,4 +1,5 @@
-//! The routes that return lists, with their filters and pagination.
+//! The routes that return lists, with their filters and pagination. Each leaves out what the caller
+//! may not read before it counts a page.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +7,7 @@ use ottla_web::{ApiError, Request, Response};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::access::Access;
 use crate::model::{State, Version};
 use crate::responses::SchemaResponse;
 use crate::rules::select::{self, unqualified};
@@ -52,23 +54,34 @@ fn filter(request: &Request) -> Result<impl Fn(bool) -> bool, ApiError> {
     })
 }
 
-pub fn subjects(request: &Request, state: &State) -> Reply {
-    let (mut subjects, is_listed) = (by_subject(request, state), filter(request)?);
+pub async fn subjects(request: &Request, access: Access<'_>) -> Reply {
+    let (mut subjects, is_listed) = (by_subject(request, access.state), filter(request)?);
+    let view = access
+        .view(subjects.iter().map(|it| &*it[0].subject))
+        .await?;
+    subjects.retain(|versions| view.has_subject(&versions[0].subject));
     subjects.retain(|versions| is_listed(versions.iter().all(|it| it.deleted)));
     page(request, subjects, |versions| {
         versions[0].subject.to_string()
     })
 }
 
-pub fn schemas(request: &Request, state: &State) -> Reply {
+pub async fn schemas(request: &Request, access: Access<'_>) -> Reply {
+    let state = access.state;
     let (is_listed, latest_only) = (filter(request)?, request.flag("latestOnly")?);
     let (mut subjects, mut aliases) = (by_subject(request, state), BTreeMap::<_, Vec<_>>::new());
-    if request.flag("aliases")? {
-        for (alias, subject) in state
-            .aliases()
-            .filter(|it| it.0.starts_with(prefix(request)))
-        {
-            aliases.entry(subject).or_default().push(alias.to_owned());
+    let has_aliases = request.flag("aliases")?;
+    let is_wanted = |(alias, _): &(&str, &str)| has_aliases && alias.starts_with(prefix(request));
+    let pairs: Vec<_> = state.aliases().filter(is_wanted).collect();
+    let names = subjects.iter().map(|it| &*it[0].subject);
+    let names = names.chain(pairs.iter().flat_map(|(alias, subject)| [*alias, *subject]));
+    let view = access.view(names).await?;
+    subjects.retain(|versions| view.has_subject(&versions[0].subject));
+    if has_aliases {
+        for (alias, subject) in pairs {
+            if view.has_subject(alias) && view.has_subject(subject) {
+                aliases.entry(subject).or_default().push(alias.to_owned());
+            }
         }
         let others = aliases.keys().filter(|it| !it.starts_with(prefix(request)));
         subjects.extend(others.map(|it| state.versions(it).collect()));
@@ -105,11 +118,11 @@ pub fn versions(request: &Request, state: &State, subject: &str) -> Reply {
 }
 
 /// The subjects that have an id, optionally with their versions.
-pub fn uses(request: &Request, state: &State, id: &str, with_versions: bool) -> Reply {
+pub async fn uses(request: &Request, access: Access<'_>, id: &str, with_versions: bool) -> Reply {
     let is_listed = filter(request)?;
-    let uses = state
-        .uses_of(select::id(state, id)?.id)
-        .filter(|it| is_listed(it.deleted));
+    let (entries, view) = access.entries(id, select::id(access.state, id)).await?;
+    let uses = access.state.uses_of(entries[0].id);
+    let uses = uses.filter(|it| view.has(it) && is_listed(it.deleted));
     match with_versions {
         true => page(
             request,
@@ -125,14 +138,14 @@ pub fn uses(request: &Request, state: &State, id: &str, with_versions: bool) -> 
 }
 
 /// The ids of the schemas that reference a version.
-pub fn referrers(request: &Request, state: &State, version: &Version) -> Reply {
+pub async fn referrers(request: &Request, access: Access<'_>, version: &Version) -> Reply {
     let is_listed = filter(request)?;
-    let referrers = state
-        .referrers(&version.subject)
-        .filter(|(it, number)| *number == version.number && is_listed(it.deleted));
-    page(
-        request,
-        referrers.map(|it| it.0.entry.id).collect::<BTreeSet<_>>(),
-        |it| it,
-    )
+    let referrers: Vec<_> = (access.state.referrers(&version.subject))
+        .filter(|(it, number)| *number == version.number && is_listed(it.deleted))
+        .map(|(referrer, _)| referrer)
+        .collect();
+    let view = access.view(referrers.iter().map(|it| &*it.subject)).await?;
+    let readable = referrers.into_iter().filter(|it| view.has(it));
+    let ids: BTreeSet<_> = readable.map(|it| it.entry.id).collect();
+    page(request, ids, |it| it)
 }

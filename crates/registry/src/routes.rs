@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::sync::Semaphore;
 
+use crate::access::Access;
 use crate::error::{Code, Error, Result};
 use crate::limits::{BODY_BYTES, COMPARE_TIMEOUT, WORKERS};
 use crate::listings;
@@ -17,7 +18,7 @@ use crate::model::{Content, Entry, Scope, State, Version};
 use crate::responses::{SchemaResponse, is_strict};
 use crate::rules::select::{self, Selector, unqualified};
 use crate::rules::settings::{self, resolve_alias};
-use crate::rules::{Decision, Parser, SchemaRequest, compatibility, delete, register};
+use crate::rules::{Decision, Parser, SchemaRequest, compatibility, delete, owner, register};
 use crate::store::{Store, TOPIC};
 
 pub const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
@@ -130,7 +131,8 @@ impl Registry {
             ["schemas", ref rest @ ..] => self.schemas(request, rest).await,
             ["subjects"] => {
                 only(request, Method::GET)?;
-                listings::subjects(request, &*self.store.current().await?)
+                let state = self.store.current().await?;
+                listings::subjects(request, self.access(request, &state)).await
             }
             ["subjects", subject, ref rest @ ..] => {
                 self.subject(request, unqualified(subject), rest).await
@@ -159,48 +161,48 @@ impl Registry {
         }
     }
 
+    fn access<'a>(&'a self, request: &'a Request, state: &'a State) -> Access<'a> {
+        Access {
+            caller: &request.caller,
+            store: &self.store,
+            state,
+        }
+    }
+
     async fn schemas(&self, request: &Request, path: &[&str]) -> Reply {
         only(request, Method::GET)?;
         match *path {
-            [] => listings::schemas(request, &*self.store.current().await?),
-            ["ids", id] | ["ids", id, "schema"] => {
-                let find = async |state: Arc<State>| Ok((select::id(&state, id)?.clone(), state));
-                let (entry, state) = self.immutable(find).await?;
-                let mut response = self.describe(request, &state, &entry).await?;
-                let subject = request
-                    .query("subject")
-                    .filter(|_| !is_strict(request))
-                    .map(unqualified);
-                let uses = state
-                    .uses_of(entry.id)
-                    .filter(|it| Some(&*it.subject) == subject);
-                if let Some(version) = subject.and_then(|_| uses.last()) {
-                    (response.subject, response.version) =
-                        (Some(version.subject.to_string()), Some(version.number));
-                }
-                response.max_id = request.flag("fetchMaxId")?.then(|| state.highest_id());
-                Ok(if path.len() == 2 {
-                    request.reply(&response)
-                } else {
-                    raw(response)
-                })
+            [] => {
+                let state = self.store.current().await?;
+                listings::schemas(request, self.access(request, &state)).await
             }
-            ["ids", id, kind @ ("subjects" | "versions")] => listings::uses(
-                request,
-                &*self.store.current().await?,
-                id,
-                kind == "versions",
-            ),
+            ["ids", id] => Ok(request.reply(&self.by_id(request, id).await?)),
+            ["ids", id, "schema"] => Ok(raw(self.by_id(request, id).await?)),
+            ["ids", id, kind @ ("subjects" | "versions")] => {
+                let state = self.store.current().await?;
+                listings::uses(
+                    request,
+                    self.access(request, &state),
+                    id,
+                    kind == "versions",
+                )
+                .await
+            }
             ["guids", guid] => {
-                let find =
-                    async |state: Arc<State>| Ok((select::guid(&state, guid)?[0].clone(), state));
-                let (entry, state) = self.immutable(find).await?;
-                Ok(request.reply(&self.describe(request, &state, &entry).await?))
+                let find = async |state: Arc<State>| {
+                    let access = self.access(request, &state);
+                    let (entries, _) = access.entries(guid, select::guid(&state, guid)).await?;
+                    Ok((entries, state))
+                };
+                let (entries, state) = self.immutable(find).await?;
+                Ok(request.reply(&self.describe(request, &state, &entries[0]).await?))
             }
             ["guids", guid, "ids"] => {
                 let state = self.store.current().await?;
-                let ids = select::guid(&state, guid)?
-                    .into_iter()
+                let access = self.access(request, &state);
+                let (entries, _) = access.entries(guid, select::guid(&state, guid)).await?;
+                let ids = entries
+                    .iter()
                     .map(|it| json!({"context": ".", "id": it.id}));
                 Ok(request.reply(&ids.collect::<Vec<_>>()))
             }
@@ -208,8 +210,38 @@ impl Registry {
         }
     }
 
+    async fn by_id(&self, request: &Request, id: &str) -> Result<SchemaResponse, ApiError> {
+        let find = async |state: Arc<State>| {
+            let access = self.access(request, &state);
+            let (entries, view) = access.entries(id, select::id(&state, id)).await?;
+            Ok((entries[0].clone(), view, state))
+        };
+        let (entry, view, state) = self.immutable(find).await?;
+        let mut response = self.describe(request, &state, &entry).await?;
+        if let Some(subject) = request.query("subject").map(unqualified)
+            && !is_strict(request)
+        {
+            let uses = state.uses_of(entry.id);
+            let version = uses
+                .filter(|it| &*it.subject == subject && view.has(it))
+                .last();
+            response.subject = version.map(|it| it.subject.to_string());
+            response.version = version.map(|it| it.number);
+        }
+        // The highest id may be that of a hidden schema.
+        if request.flag("fetchMaxId")? && request.caller.may(Permission::Describe, TOPIC).await? {
+            response.max_id = Some(state.highest_id());
+        }
+        Ok(response)
+    }
+
     async fn subject(&self, request: &Request, name: &str, path: &[&str]) -> Reply {
         let deleted = request.flag("deleted")?;
+        let whole = async || {
+            let state = self.store.current().await?;
+            let subject = self.access(request, &state).subject(name).await?.whole()?;
+            Ok::<_, ApiError>((subject, state))
+        };
         match (&request.method, path) {
             (&Method::POST, []) => self.lookup(request, name, deleted).await,
             (&Method::POST, ["versions"]) => self.register(request, name).await,
@@ -218,36 +250,20 @@ impl Registry {
                     .await
             }
             (&Method::GET, ["versions"]) => {
-                let state = self.store.current().await?;
-                listings::versions(request, &state, &resolve_alias(&state, name))
+                let (subject, state) = whole().await?;
+                listings::versions(request, &state, &subject)
             }
-            (&Method::GET, ["versions", version] | ["versions", version, "schema"]) => {
-                let selector = Selector::parse(version)?;
-                let find = async |state: Arc<State>| {
-                    Ok((
-                        select::version(&state, &resolve_alias(&state, name), selector, deleted)?
-                            .clone(),
-                        state,
-                    ))
-                };
-                let (version, state) = match selector {
-                    Selector::Latest => find(self.store.current().await?).await?,
-                    Selector::Number(_) => self.immutable(find).await?,
-                };
-                let response = self.describe_version(request, &state, &version).await?;
-                Ok(if path.len() == 2 {
-                    request.reply(&response)
-                } else {
-                    raw(response)
-                })
+            (&Method::GET, ["versions", version]) => {
+                Ok(request.reply(&self.version(request, name, version).await?))
+            }
+            (&Method::GET, ["versions", version, "schema"]) => {
+                Ok(raw(self.version(request, name, version).await?))
             }
             (&Method::GET, ["versions", version, "referencedby"]) => {
-                let (selector, state) = (Selector::parse(version)?, self.store.current().await?);
-                listings::referrers(
-                    request,
-                    &state,
-                    select::version(&state, &resolve_alias(&state, name), selector, true)?,
-                )
+                let selector = Selector::parse(version)?;
+                let (subject, state) = whole().await?;
+                let version = select::version(&state, &subject, selector, true)?;
+                listings::referrers(request, self.access(request, &state), version).await
             }
             (&Method::GET, ["metadata"]) => {
                 let properties: Vec<_> = request
@@ -255,13 +271,8 @@ impl Registry {
                     .into_iter()
                     .zip(request.queries("value"))
                     .collect();
-                let state = self.store.current().await?;
-                let version = select::with_properties(
-                    &state,
-                    &resolve_alias(&state, name),
-                    &properties,
-                    deleted,
-                )?;
+                let (subject, state) = whole().await?;
+                let version = select::with_properties(&state, &subject, &properties, deleted)?;
                 Ok(request.reply(&self.describe_version(request, &state, version).await?))
             }
             (
@@ -275,38 +286,74 @@ impl Registry {
         }
     }
 
+    async fn version(
+        &self,
+        request: &Request,
+        name: &str,
+        version: &str,
+    ) -> Result<SchemaResponse, ApiError> {
+        let selector = Selector::parse(version)?;
+        let deleted = request.flag("deleted")?;
+        let find = async |state: Arc<State>| {
+            let subject = self.access(request, &state).subject(name).await?;
+            let found = select::version(&state, &subject.name, selector, deleted).cloned();
+            Ok((subject.reveal(found)?, state))
+        };
+        let (version, state) = match selector {
+            Selector::Latest => find(self.store.current().await?).await?,
+            Selector::Number(_) => self.immutable(find).await?,
+        };
+        Ok(self.describe_version(request, &state, &version).await?)
+    }
+
     async fn lookup(&self, request: &Request, name: &str, deleted: bool) -> Reply {
         let body = Arc::new(schema_request(request).await?);
         let find = async |state: Arc<State>| {
-            let (body, subject) = (body.clone(), resolve_alias(&state, name));
+            let access = self.access(request, &state);
+            let subject = access.subject(name).await?;
+            access.references(&body).await?;
+            let (body, name) = (body.clone(), subject.name.clone());
             let job = move |state: &State, parser: &Parser| {
-                register::lookup(state, parser, &subject, &body, deleted)
+                register::lookup(state, parser, &name, &body, deleted)
             };
-            Ok((
-                self.compute(&self.deciders, state.clone(), job).await?,
-                state,
-            ))
+            let found = self.compute(&self.deciders, state.clone(), job).await;
+            Ok((subject.reveal(found)?, state))
         };
         let (version, state) = self.immutable(find).await?;
         Ok(request.reply(&self.describe_version(request, &state, &version).await?))
     }
 
-    async fn register(&self, request: &Request, name: &str) -> Reply {
+    /// The version that has the request's schema, which is added if the caller may do that.
+    async fn add_version(&self, request: &Request, name: &str) -> Result<Version, ApiError> {
         let body = schema_request(request).await?;
-        let subject = resolve_alias(&*self.store.current().await?, name);
-        let topic = subject
-            .strip_suffix("-key")
-            .or(subject.strip_suffix("-value"));
-        match topic.filter(|_| body.explicit_id().is_none()) {
-            Some(topic) if request.caller.may(Permission::Write, topic).await? => {}
-            Some(topic) if !request.caller.may(Permission::AlterConfigs, TOPIC).await? => {
-                request.caller.require(Permission::Write, topic).await?;
-            }
-            _ => require_admin(request).await?,
+        let state = self.store.current().await?;
+        let access = self.access(request, &state);
+        let subject = access.subject(name).await?;
+        access.references(&body).await?;
+        let (caller, name) = (&request.caller, subject.name.clone());
+        let is_import = body.explicit_id().is_some();
+        let rule =
+            move |state: &State, parser: &Parser| register::register(state, parser, &name, &body);
+        match owner::topic_by_suffix(&subject.name) {
+            _ if is_import => require_admin(request).await?,
+            Some(topic) if caller.may(Permission::Write, topic).await? => {}
+            _ if caller.may(Permission::AlterConfigs, TOPIC).await? => {}
+            Some(topic) => caller.require(Permission::Write, topic).await?,
+            // Serializers register their record types and imports at every start. If the subject
+            // has the schema, that is only a lookup.
+            None => match self
+                .compute(&self.deciders, state.clone(), rule.clone())
+                .await
+            {
+                Ok(it) if it.records.is_empty() => return subject.reveal(Ok(it.response)),
+                _ => require_admin(request).await?,
+            },
         }
-        let version = self
-            .decide(move |state, parser| register::register(state, parser, &subject, &body))
-            .await?;
+        Ok(self.decide(rule).await?)
+    }
+
+    async fn register(&self, request: &Request, name: &str) -> Reply {
+        let version = self.add_version(request, name).await?;
         // A client that applies metadata and rules needs the inherited ones.
         let Content {
             metadata, rules, ..
@@ -350,7 +397,9 @@ impl Registry {
             request.flag("verbose")?,
         );
         let (body, state) = (schema_request(request).await?, self.store.current().await?);
-        let subject = resolve_alias(&state, name);
+        let access = self.access(request, &state);
+        let subject = access.subject(name).await?.whole()?;
+        access.references(&body).await?;
         let job = move |state: &State, parser: &Parser| {
             compatibility::test(state, parser, &subject, selector, &body)
         };
@@ -368,6 +417,7 @@ impl Registry {
         match request.method {
             Method::GET => {
                 let state = self.store.current().await?;
+                self.access(request, &state).scope(&scope).await?;
                 Ok(request.reply(&settings::config(
                     &state,
                     &scope,
@@ -391,11 +441,11 @@ impl Registry {
 
     async fn mode(&self, request: &Request, scope: Scope) -> Reply {
         let mode = match request.method {
-            Method::GET => settings::mode(
-                &*self.store.current().await?,
-                &scope,
-                request.flag("defaultToGlobal")?,
-            )?,
+            Method::GET => {
+                let state = self.store.current().await?;
+                self.access(request, &state).scope(&scope).await?;
+                settings::mode(&state, &scope, request.flag("defaultToGlobal")?)?
+            }
             Method::PUT => {
                 require_admin(request).await?;
                 let (body, force) = (
@@ -419,7 +469,10 @@ impl Registry {
 
     /// Finds something that only a delete can change. While the topic is unavailable, the node
     /// serves it from memory, but never claims that it does not exist.
-    async fn immutable<T>(&self, find: impl AsyncFn(Arc<State>) -> Result<T>) -> Result<T> {
+    async fn immutable<T>(
+        &self,
+        find: impl AsyncFn(Arc<State>) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         if let Some(state) = self.store.current_if_available().await {
             return find(state).await;
         }

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use crate::credentials::{Clients, Credentials, LoginFailure};
 use crate::error::ApiError;
 use crate::limits;
-use crate::permission::{HasPermission, Permission};
+use crate::permission::{ListPermissions, Permission, Permissions};
 
 /// The code of a failed login.
 pub(crate) const UNAUTHENTICATED: u32 = 40101;
@@ -97,15 +97,37 @@ impl Caller {
         Err(rejected(rejection))
     }
 
+    /// Whether the caller has logged in. Otherwise the cluster has no ACLs.
+    pub fn has_login(&self) -> bool {
+        self.login.is_some()
+    }
+
     /// Whether the ACLs give the caller a permission on a topic, which need not exist.
     pub async fn may(&self, permission: Permission, topic: &str) -> Result<bool, ApiError> {
-        if self.login.is_none() {
-            return Ok(true);
+        Ok(!self.has_login() || self.permissions_on([topic]).await?.allow(permission, topic))
+    }
+
+    /// The caller's permissions on topics that need not exist. The brokers audit each denial.
+    pub async fn permissions_on<'a>(
+        &self,
+        topics: impl IntoIterator<Item = &'a str>,
+    ) -> Result<Permissions, ApiError> {
+        let topics = topics.into_iter().filter(|it| it.len() <= TOPIC_BYTES);
+        let topics: Vec<String> = topics.map(str::to_owned).collect();
+        let mut all = Permissions::default();
+        for chunk in topics.chunks(limits::CHECKED_TOPICS) {
+            let call = ListPermissions(Some(chunk.to_vec()));
+            all.0.extend(self.list_permissions(call).await?.0);
         }
-        if TOPIC_BYTES < topic.len() {
-            return Ok(false);
-        }
-        let call = HasPermission(permission, topic.to_owned());
+        Ok(all)
+    }
+
+    /// The caller's permissions on all topics that exist. The brokers audit nothing.
+    pub async fn permissions(&self) -> Result<Permissions, ApiError> {
+        self.list_permissions(ListPermissions(None)).await
+    }
+
+    async fn list_permissions(&self, call: ListPermissions) -> Result<Permissions, ApiError> {
         let found = async { self.admin()?.run(call).await }.await;
         found.map_err(|why| {
             match why.is(ErrorCode::SaslAuthenticationFailed) || self.has_expired() {
@@ -124,7 +146,7 @@ impl Caller {
         // Unlike Read and Write, AlterConfigs does not imply the Describe that the check needs.
         let also = match permission {
             Permission::AlterConfigs => "Describe and ",
-            Permission::Read | Permission::Write => "",
+            Permission::Read | Permission::Write | Permission::Describe => "",
         };
         let why =
             format!("this request needs ACLs that allow {also}{permission:?} on topic {topic}");

@@ -42,7 +42,7 @@ pub use credentials::{Clients, Credentials, LoginFailure, OAUTH, PASSWORD_MECHAN
 pub use error::ApiError;
 pub use logins::parse as parse_authorization;
 pub use ottla_settings::local_node::RegistryOutcome;
-pub use permission::Permission;
+pub use permission::{Permission, Permissions};
 pub use registry_access::RegistryAccess;
 pub use request::Request;
 pub use server::{Handler, Server, Socket};

@@ -23,6 +23,8 @@ pub const PARAMETERS: usize = 256;
 /// The time for a call to the cluster, and for a login.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The topics in one request for a caller's permissions.
+pub const CHECKED_TOPICS: usize = 1_000;
 /// The logged-in callers whose Kafka clients one API keeps.
 pub const CALLERS: usize = 256;
 /// A caller's clients are closed after this long without a request.

@@ -23,7 +23,7 @@ from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from registries import WITH_REGISTRY, Registry, registry_url
-from secured import SMALL_INTERNAL_TOPICS, secure
+from secured import SMALL_INTERNAL_TOPICS, Acl, Operation, Resource, grant, secure
 from stored_records import stored
 from test_console import MARKUP, Browser
 
@@ -458,7 +458,13 @@ def test_secured_registry_sees_each_users_own_login(own: Callable[..., Any], aut
     assert "basic.auth.user.info" in ottla.error("schema", "list", *flags)
     assert "hunter2" not in ottla.error("schema", "list", "--registry", url.replace("//", "//a:hunter2@"), code=2)
     alice = Cli(tmp_path, None, {"OTTLA_REGISTRY_USER_INFO": f"alice:{password_of('alice')}"})
+    assert "orders-value" not in alice("schema", "list", *flags)
+    browser = Browser(node.stdout()).log_in(user="alice", password=password_of("alice"), mechanism="PLAIN")
+    assert "subject=orders-value" not in browser.get("/schemas").body and browser.get("/schema", subject="orders-value").status == 403
+    with node.connect() as admin:
+        grant(admin, [Acl(f"User:{user}", Operation.DESCRIBE, Resource.TOPIC, "orders") for user in ("alice", "bob")])
     assert "orders-value" in alice("schema", "list", *flags)
+    assert "subject=orders-value" in browser.get("/schemas").body and browser.get("/schema", subject="orders-value").status == 200
     alice.error("schema", "delete", "orders-value", "--yes", *flags)
     for user, status in (("alice", 403), ("admin", 303)):
         browser = Browser(node.stdout()).log_in(user=user, password=password_of(user), mechanism="PLAIN")

@@ -4,6 +4,7 @@
 pub mod compatibility;
 mod decision;
 pub mod delete;
+pub mod owner;
 mod parser;
 pub mod register;
 mod request;
@@ -11,7 +12,9 @@ pub mod select;
 pub mod settings;
 #[cfg(test)]
 mod tests;
+pub mod view;
 
 pub use decision::Decision;
 pub use parser::Parser;
 pub use request::SchemaRequest;
+pub use view::View;

@@ -119,17 +119,16 @@ pub fn schema_not_found(subject: &str) -> Error {
     Code::SchemaNotFound.with(format!("Schema not found in subject {}", quoted(subject)))
 }
 
-pub fn id<'a>(state: &'a State, text: &str) -> Result<&'a Arc<Entry>> {
-    let (found, name) = match text.parse() {
-        Ok(id) => (state.entry(id), id.to_string()),
-        Err(_) => (None, quoted(text)),
-    };
-    found.ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {name} not found")))
+/// The entry with an id, if there is one.
+pub fn id(state: &State, text: &str) -> Vec<Arc<Entry>> {
+    let found = text.parse().ok().and_then(|id| state.entry(id));
+    found.into_iter().cloned().collect()
 }
 
-/// The ids with a GUID, of which there is at least one.
-pub fn guid<'a>(state: &'a State, text: &str) -> Result<Vec<&'a Arc<Entry>>> {
-    let found = Guid::parse(text).map(|it| state.with_guid(it).collect::<Vec<_>>());
-    let missing = || Code::SchemaNotFound.with(format!("Schema {} not found", quoted(text)));
-    found.filter(|it| !it.is_empty()).ok_or_else(missing)
+/// The entries with a GUID.
+pub fn guid(state: &State, text: &str) -> Vec<Arc<Entry>> {
+    let found = Guid::parse(text)
+        .into_iter()
+        .flat_map(|it| state.with_guid(it));
+    found.cloned().collect()
 }

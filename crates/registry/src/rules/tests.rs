@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::register::register;
 use super::select::Selector;
-use super::{Decision, Parser, SchemaRequest, compatibility, delete, settings};
+use super::{Decision, Parser, SchemaRequest, View, compatibility, delete, owner, settings, view};
 use crate::error::{Code, Result};
 use crate::model::{Key, Record, State, Version};
 
@@ -205,4 +205,70 @@ fn import_keeps_repeated_references_and_can_force_missing_ones() {
     registry.set_mode("READWRITE");
     registry.register("e", symbols("A")).unwrap();
     assert_eq!(registry.register("s", body).unwrap().entry.id, 7);
+}
+
+#[test]
+fn subject_belongs_to_the_topic_that_a_serializer_derives_it_from() {
+    let avro = |name: &str| json!({"schema": json!({"type": "fixed", "name": name, "size": 1}).to_string()});
+    let titled =
+        |title: &str| json!({"schemaType": "JSON", "schema": json!({"title": title}).to_string()});
+    let proto =
+        json!({"schemaType": "PROTOBUF", "schema": "syntax = \"proto3\"; message order {}"});
+    for (subject, schema, topic) in [
+        ("eu-orders-value", avro("A"), Some("eu-orders")),
+        ("eu-orders-shop.Order", avro("A"), Some("eu-orders")),
+        ("orders-shop.order", avro("shop.order"), Some("orders")),
+        ("orders-order", proto.clone(), Some("orders")),
+        (
+            "orders-order-created",
+            titled("order-created"),
+            Some("orders"),
+        ),
+        ("shop.Order", avro("shop.Order"), None),
+        ("common-types", avro("Address"), None),
+        ("my-types.proto", proto, None),
+        ("Order-Created", titled("Order-Created"), None),
+    ] {
+        let mut registry = Registry::default();
+        // Otherwise a missing subject would get another response than a hidden one.
+        assert_eq!(
+            owner::topic(&registry.state, subject).is_some(),
+            subject.contains('-')
+        );
+        registry.register(subject, schema).unwrap();
+        assert_eq!(owner::topic(&registry.state, subject), topic, "{subject}");
+    }
+}
+
+#[test]
+fn view_has_only_the_referenced_versions_of_other_subjects() {
+    let mut registry = Registry::default();
+    let referring = |schema: Value, name: &str, subject: &str| {
+        with(
+            schema,
+            "references",
+            json!([{"name": name, "subject": subject, "version": 1}]),
+        )
+    };
+    let array = json!({"schema": r#"{"type": "array", "items": "E"}"#});
+    registry.register("c-value", symbols("A")).unwrap();
+    registry.register("c-value", symbols("AB")).unwrap();
+    registry
+        .register("b-value", referring(array, "E", "c-value"))
+        .unwrap();
+    registry
+        .register(
+            "a-value",
+            referring(json!({"schema": "\"int\""}), "B", "b-value"),
+        )
+        .unwrap();
+    registry.register("d-value", symbols("A")).unwrap();
+    let state = &registry.state;
+    let view = View::of(state, ["a-value"]);
+    let visible = state.with_prefix("").filter(|it| view.has(it));
+    let visible: Vec<_> = visible.map(|it| (&*it.subject, it.number)).collect();
+    assert_eq!(visible, [("a-value", 1), ("b-value", 1), ("c-value", 1)]);
+    assert!(!view.has_subject("c-value"));
+    let referrers = view::with_referrers(state, ["c-value"].into());
+    assert_eq!(referrers, ["a-value", "b-value", "c-value"].into());
 }

@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::admin::ListTopics;
 use ottla_client::{Admin, Error as ClientError, ErrorCode, Level, Producer};
 use ottla_protocol::Uuid;
 use ottla_web::Log;
@@ -165,6 +166,17 @@ impl Store {
             }
             sleep(IDLE_INTERVAL).await;
         }
+    }
+
+    /// The topics that exist, as far as the registry's own principal may describe them.
+    pub async fn topic_names(&self) -> Result<Vec<String>> {
+        let topics = self.admin.run(ListTopics { internal: true }).await;
+        let failed = |why| Code::Store.with(format!("The registry cannot list the topics: {why}"));
+        Ok(topics
+            .map_err(failed)?
+            .into_iter()
+            .map(|it| it.name)
+            .collect())
     }
 
     /// The state that the node has read so far.
