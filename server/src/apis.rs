@@ -23,7 +23,6 @@ use crate::logging;
 pub(crate) struct NodeApis {
     registry: Option<(BoundApi, Store)>,
     proxy: Option<BoundApi>,
-    avro_json: bool,
     /// The position of the callers' listener.
     listener: usize,
     /// The position of the listener whose keys serve HTTPS.
@@ -76,7 +75,6 @@ impl NodeApis {
         Ok(NodeApis {
             registry: registry.transpose()?,
             proxy: node.apis.proxy.as_ref().map(bind).transpose()?,
-            avro_json: node.apis.avro_json,
             listener: route.client.listener,
             https: route.https,
         })
@@ -121,9 +119,9 @@ impl NodeApis {
             keys: (self.https).and_then(|it| node.handle().client_keys(it, false)),
         });
         let dialed = registry.as_ref().map(Server::local_address);
-        let proxy = self.proxy.map(|bound| {
-            ottla_proxy::serve_with_address(attach(bound)?, access.clone(), dialed, self.avro_json)
-        });
+        let proxy = self
+            .proxy
+            .map(|bound| ottla_proxy::serve_with_address(attach(bound)?, access.clone(), dialed));
         Ok(RunningApis {
             access: access.zip(dialed),
             registry,

@@ -385,10 +385,6 @@ pub struct Serve {
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
 
-    /// Read Avro bytes and decimals in produce requests as Confluent's REST Proxy does
-    #[arg(long)]
-    pub http_avro_json: bool,
-
     /// Serve the registry, the HTTP API and the metrics without TLS, for a proxy that terminates it
     #[arg(long)]
     pub http_plaintext: bool,

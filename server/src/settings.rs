@@ -152,7 +152,6 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
             flags.schema_registry_client_config.clone(),
         ),
         ("--http", flags.http.clone()),
-        ("--http-avro-json", switch(flags.http_avro_json)),
         ("--http-plaintext", switch(flags.http_plaintext)),
         ("--log", flags.log.clone()),
     ];

@@ -6,6 +6,7 @@ use std::fmt::{self, Display};
 use ottla_client::admin::Results;
 use ottla_client::{ErrorKind, Outcome};
 use ottla_machine::CollectBTree;
+use ottla_operations::records::ScanError;
 
 use crate::escape::{escape, print_error};
 
@@ -94,6 +95,18 @@ impl From<ottla_client::Error> for Error {
             }
         };
         converted.caused_by(&error)
+    }
+}
+
+impl From<ScanError> for Error {
+    fn from(error: ScanError) -> Error {
+        match error {
+            ScanError::Client(error) => error.into(),
+            ScanError::Gap(gap) => {
+                Error::failed(format!("the output is incomplete: {}", gap.cause))
+                    .hint("--from start reads the records that exist.")
+            }
+        }
     }
 }
 

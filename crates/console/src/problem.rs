@@ -2,6 +2,7 @@
 
 use hyper::StatusCode;
 use ottla_client::{Error, ErrorKind};
+use ottla_operations::records::ScanError;
 use ottla_web::Throttled;
 
 /// Why a request failed.
@@ -50,6 +51,21 @@ impl From<Error> for Problem {
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         Problem::new(status, error.to_string())
+    }
+}
+
+impl From<ScanError> for Problem {
+    fn from(error: ScanError) -> Problem {
+        match error {
+            ScanError::Client(error) => error.into(),
+            ScanError::Gap(gap) => Problem::new(
+                StatusCode::GONE,
+                format!(
+                    "Cannot continue, because {}. Search again for the records that exist.",
+                    gap.cause
+                ),
+            ),
+        }
     }
 }
 

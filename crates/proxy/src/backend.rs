@@ -9,7 +9,6 @@ use ottla_machine::quoted;
 use ottla_web::{ApiError, Caller, RegistryAccess};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::avro::AvroInput;
 use crate::errors::{self, PARTITION_NOT_FOUND, TOPIC_NOT_FOUND};
 use crate::limits;
 use crate::producers::Producers;
@@ -24,7 +23,6 @@ pub struct Backend {
     registry_address: Option<SocketAddr>,
     /// Whether the broker creates a missing topic for a producer.
     pub creates_topics: bool,
-    pub avro: Rc<AvroInput>,
     streams: Arc<Semaphore>,
 }
 
@@ -40,13 +38,11 @@ impl Backend {
         registry: Option<RegistryAccess>,
         registry_address: Option<SocketAddr>,
         creates_topics: bool,
-        avro: AvroInput,
     ) -> Backend {
         Backend {
             registry,
             registry_address,
             creates_topics,
-            avro: avro.into(),
             streams: Arc::new(Semaphore::new(limits::STREAMS)),
         }
     }

@@ -4,19 +4,20 @@
 //! | Purpose | Modules |
 //! |---|---|
 //! | Clusters, topics and partitions | `listings` |
-//! | Produce | `produce_v2`, `produce_v3`, `splitter`, `sender`, `producers`, `schemas`, `avro` |
+//! | Produce | `produce_v2`, `produce_v3`, `splitter`, `sender`, `producers`, `schemas`, `json_key` |
 //! | Timestamps in v3 reports | `timestamps` |
-//! | Pages and streams of records | `read`, `reader`, `cursor` |
+//! | Pages and streams of records | `read`, `reader`, `failure` |
 //!
 //! Invariants:
 //! - A record is reported as written only after the broker has acknowledged it.
+//! - A produce request that the REST Proxy accepts has the REST Proxy's meaning, or is rejected.
 //! - Every call to Kafka and to the registry uses the caller's own credentials.
 #![forbid(unsafe_code)]
 
-mod avro;
 mod backend;
-mod cursor;
 mod errors;
+mod failure;
+mod json_key;
 mod limits;
 mod listings;
 mod produce_v2;
@@ -32,19 +33,13 @@ mod timestamps;
 use hyper::Method;
 use ottla_web::{Api, ApiError, RegistryAccess, Request, Response, Server, Service};
 
-use avro::AvroInput;
 use backend::Backend;
-pub use cursor::Cursor;
+pub use ottla_operations::records::Cursor;
 pub use splitter::Splitter;
 
-/// Starts to serve. Without `registry`, keys and values cannot use schemas. With `avro_json`,
-/// produce requests have Avro's bytes in Avro's own JSON encoding.
-pub fn serve(
-    api: Api,
-    registry: Option<RegistryAccess>,
-    avro_json: bool,
-) -> std::io::Result<Server> {
-    serve_with_address(api, registry, None, avro_json)
+/// Starts to serve. Without `registry`, keys and values cannot use schemas.
+pub fn serve(api: Api, registry: Option<RegistryAccess>) -> std::io::Result<Server> {
+    serve_with_address(api, registry, None)
 }
 
 /// Like [`serve`]. With an `address`, it dials the registry there instead of at the host in its URL,
@@ -53,18 +48,9 @@ pub fn serve_with_address(
     api: Api,
     registry: Option<RegistryAccess>,
     address: Option<std::net::SocketAddr>,
-    avro_json: bool,
 ) -> std::io::Result<Server> {
     let creates_topics = api.creates_topics();
-    api.serve(move |context| {
-        let avro = AvroInput::new(avro_json, context.log.clone());
-        Routes(Backend::new(
-            registry.clone(),
-            address,
-            creates_topics,
-            avro,
-        ))
-    })
+    api.serve(move |_| Routes(Backend::new(registry.clone(), address, creates_topics)))
 }
 
 struct Routes(Backend);

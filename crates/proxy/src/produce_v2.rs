@@ -82,7 +82,10 @@ pub async fn produce(
     request.reserve(batch.records.len() * limits::RESULT_BYTES)?;
     if let Some(index) = fixed {
         let index = partition(&describe(&request.caller, topic).await?, index)?.partition;
-        (batch.records.iter_mut()).for_each(|it| it.partition = Some(index));
+        // As in the REST Proxy, a record's own partition takes precedence.
+        for record in &mut batch.records {
+            record.partition.get_or_insert(index);
+        }
     }
     let mut sender = Sender::open(backend, &request.caller, topic).await?;
     let keys = encoder(&mut sender, &batch, format, Part::Key).await?;
@@ -94,7 +97,11 @@ pub async fn produce(
             found.map_err(|why| within(format!("records[{at}]"), why))?;
         }
         let mut encode = |name, encoder: &Encoder, json: Option<&RawValue>| {
-            let bytes = json.map(|it| count(request, &mut total, encoder.encode(it, &sender)?));
+            let bytes = match json {
+                Some(json) => Some(encoder.encode(json)),
+                None => encoder.null().map(Ok),
+            };
+            let bytes = bytes.map(|it| count(request, &mut total, it?));
             let bytes = bytes.transpose();
             bytes.map_err(|why| within(format!("records[{at}].{name}"), why))
         };
@@ -121,7 +128,7 @@ pub async fn produce(
     for it in sent {
         results.add(acknowledged(it).await);
     }
-    let mut response = sender.warn(request.reply(&results));
+    let mut response = request.reply(&results);
     if let Some(error) = &results.error {
         *response.status_mut() = error.status();
     }
@@ -203,7 +210,7 @@ async fn encoder(
             let why = format!("a record has a {name}: set {name}_schema or {name}_schema_id");
             return Err(ApiError::new(missing, why));
         }
-        (Embedded::Json, None, None) => return Ok(Encoder::Json),
+        (Embedded::Json, None, None) => return Ok(Encoder::json(part)),
         (_, None, None) => return Ok(Encoder::Binary),
         _ => {
             let why = format!("a {name} schema needs the format avro, protobuf or jsonschema");

@@ -14,7 +14,7 @@ use ottla_machine::quoted;
 use ottla_operations::records::{format_time, parse_time};
 use ottla_schema_client::{Definition, Format, Options, Part, Source, Subject};
 use ottla_web::{Admission, ApiError, Caller, Request, Response, Upload, complete, streamed};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -26,6 +26,10 @@ use crate::limits;
 use crate::schemas::Choice;
 use crate::sender::{Encoder, Sender, Sent, acknowledged, base64};
 use crate::splitter::Splitter;
+
+/// The REST Proxy reads a numeric timestamp as seconds. From here on, that is after the year 5000,
+/// which brokers reject by default, so the number counts milliseconds as in the records of a read.
+const FIRST_MILLISECONDS: i64 = 100_000_000_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -65,8 +69,12 @@ struct Data<'a> {
     #[serde(default, deserialize_with = "errors::integer")]
     schema_version: Option<i32>,
     schema: Option<String>,
-    #[serde(borrow)]
+    #[serde(borrow, default, deserialize_with = "including_null")]
     data: Option<&'a RawValue>,
+}
+
+fn including_null<'de, D: Deserializer<'de>>(input: D) -> Result<Option<&'de RawValue>, D::Error> {
+    Deserialize::deserialize(input).map(Some)
 }
 
 /// The part of a report that describes a key or a value.
@@ -148,9 +156,7 @@ pub async fn produce(
         status = status.or(output.report(it, &mut body).await);
     }
     let status = status.unwrap_or(StatusCode::OK);
-    Ok(input
-        .sender
-        .warn(complete(status, "application/json", body)))
+    Ok(complete(status, "application/json", body))
 }
 
 async fn stream(
@@ -271,10 +277,40 @@ impl Input {
         let Some((json, data)) = data.and_then(|it| Some((it.data?, it))) else {
             return Ok(None);
         };
+        let is_null = json.get() == "null";
+        let (kind, encoder) = match self.encoder(part, &data).await {
+            // A tombstone needs no schema.
+            Err(error) if is_null && error.code == BAD_SCHEMA && !data.names_schema() => {
+                return Ok(None);
+            }
+            found => found?,
+        };
+        let bytes = match is_null {
+            true => encoder.null(),
+            false => Some(encoder.encode(json)?),
+        };
+        let Some(bytes) = bytes else {
+            return Ok(None);
+        };
+        let encoded = Encoded {
+            kind,
+            size: bytes.len(),
+            subject: encoder.writer().and_then(|it| it.subject.clone()),
+            schema_id: encoder.writer().map(|it| it.id),
+        };
+        Ok(Some((bytes, encoded)))
+    }
+
+    /// The type for the report, and its encoder.
+    async fn encoder(
+        &mut self,
+        part: Part,
+        data: &Data<'_>,
+    ) -> Result<(&'static str, Encoder), ApiError> {
         let kind = data.kind.as_deref().map(str::to_ascii_uppercase);
         let (kind, encoder) = match kind.as_deref() {
             Some("BINARY") => ("BINARY", Encoder::Binary),
-            Some("JSON") => ("JSON", Encoder::Json),
+            Some("JSON") => ("JSON", Encoder::json(part)),
             Some("STRING") => ("STRING", Encoder::String),
             kind => {
                 let format = kind.map(format).transpose()?;
@@ -298,14 +334,7 @@ impl Input {
             let why = format!("the type {kind} takes no schema or subject");
             return Err(ApiError::new(422, why));
         }
-        let bytes = encoder.encode(json, &self.sender)?;
-        let encoded = Encoded {
-            kind,
-            size: bytes.len(),
-            subject: encoder.writer().and_then(|it| it.subject.clone()),
-            schema_id: encoder.writer().map(|it| it.id),
-        };
-        Ok(Some((bytes, encoded)))
+        Ok((kind, encoder))
     }
 }
 
@@ -372,8 +401,11 @@ fn timestamp(given: Option<Value>) -> Result<i64, ApiError> {
     let ms = match given {
         None => Ok(Producer::now_ms()),
         Some(Value::String(text)) => parse_time(&text),
-        Some(other) => (other.as_i64().filter(|it| 0 <= *it))
-            .ok_or_else(|| "expected an RFC 3339 time, or milliseconds since 1970".to_owned()),
+        Some(other) => match other.as_i64() {
+            Some(seconds @ 0..FIRST_MILLISECONDS) => Ok(seconds * 1000),
+            Some(ms @ FIRST_MILLISECONDS..) => Ok(ms),
+            _ => Err("expected an RFC 3339 time, or an integer of seconds since 1970".to_owned()),
+        },
     };
     ms.map_err(|why| errors::error(422, format!("timestamp: {why}")))
 }

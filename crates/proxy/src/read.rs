@@ -12,14 +12,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use ottla_operations::records::{Limits, Position, Query, Stop};
+use ottla_operations::records::{Cursor, Limits, Position, Query, Stop};
 use ottla_web::{Admission, ApiError, Caller, Request, Response, complete, streamed};
-use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::{spawn_local, yield_now};
 
 use crate::backend::Backend;
-use crate::cursor::Cursor;
+use crate::failure::Failure;
 use crate::reader::Reader;
 use crate::{errors, limits};
 
@@ -48,22 +47,28 @@ pub async fn page(backend: &Backend, request: &Request, topic: &str) -> Result<R
         },
         ..Query::default()
     };
-    let mut reader = Reader::start(backend, request, query, None).await?;
+    let page = async { fill(Reader::start(backend, request, query, None).await?).await };
+    page.await.or_else(Failure::respond)
+}
+
+async fn fill(mut reader: Reader) -> Result<Response, Failure> {
     let mut body = b"{\"records\":[".to_vec();
     let mut separator = "";
     let has_more = loop {
-        let Some(rows) = reader.next().await? else {
+        let rows = match reader.next().await {
+            // The error's cursor is beyond the rows so far. The next request gets the error.
+            Err(failure) if failure.cursor.is_some() && !separator.is_empty() => break true,
+            rows => rows?,
+        };
+        let Some(rows) = rows else {
             let progress = reader.scan.progress();
             if let Some(error) = reader.scan.obstacle()
                 && (progress.stop, progress.records) == (Some(Stop::Time), 0)
             {
-                return Err(errors::kafka(error));
+                return Err(errors::kafka(error).into());
             }
             break progress.stop != Some(Stop::End) && progress.total != Some(0);
         };
-        if rows.iter().any(|it| reader.may_be_recreated(it)) {
-            reader.check_topic(&request.caller).await?;
-        }
         for row in &rows {
             body.extend_from_slice(std::mem::replace(&mut separator, ",").as_bytes());
             body.extend_from_slice(&row.json);
@@ -97,10 +102,11 @@ pub async fn events(
     let resume = request.header("last-event-id").filter(|it| !it.is_empty());
     let mut reader = match Reader::start(backend, request, query, resume).await {
         // An EventSource reconnects after a stream has closed, but never after an error status.
-        Err(error) if resume.is_some() && error.status().is_server_error() => {
-            return Ok(complete(StatusCode::OK, EVENTS, failure(&error)));
+        Err(failure) if resume.is_some() && failure.error.status().is_server_error() => {
+            return Ok(complete(StatusCode::OK, EVENTS, failure.event()));
         }
-        started => started?,
+        Err(failure) => return failure.respond(),
+        Ok(reader) => reader,
     };
     let (parts, response) = streamed(EVENTS);
     let (caller, admission) = (request.caller.clone(), request.admission.clone());
@@ -111,7 +117,7 @@ pub async fn events(
         };
         let last = match result {
             Ok(()) => marker("end", &reader.cursor),
-            Err(error) => failure(&error),
+            Err(failure) => failure.event(),
         };
         drop(reader);
         let _peer_has_left = parts.send(last.into()).await;
@@ -124,7 +130,7 @@ async fn follow(
     caller: &Caller,
     admission: &Admission,
     parts: &mpsc::Sender<Bytes>,
-) -> Result<(), ApiError> {
+) -> Result<(), Failure> {
     let mut part = marker("position", &reader.cursor);
     let mut last_sent = Instant::now();
     loop {
@@ -138,7 +144,7 @@ async fn follow(
         };
         admission.verify().await?;
         let is_idle = rows.is_empty() && limits::HEARTBEAT <= last_sent.elapsed();
-        if is_idle || rows.iter().any(|it| reader.may_be_recreated(it)) {
+        if is_idle {
             reader.check_topic(caller).await?;
         }
         let is_exact = reader.cursor.offsets.len() <= limits::EXACT_PARTITIONS;
@@ -159,9 +165,4 @@ async fn follow(
 
 fn marker(name: &str, cursor: &Cursor) -> Vec<u8> {
     format!("event: {name}\nid: {cursor}\ndata: {{}}\n\n").into_bytes()
-}
-
-/// An EventSource has its own event named `error`.
-fn failure(error: &ApiError) -> Vec<u8> {
-    format!("event: failure\ndata: {}\n\n", json!(error)).into_bytes()
 }

@@ -8,15 +8,15 @@ use std::collections::VecDeque;
 use ottla_client::ConsumerRecord;
 use ottla_client::admin::TopicDescription;
 use ottla_machine::quoted;
-use ottla_operations::records::{Codec, Position, Query, Scan, write_json};
+use ottla_operations::records::{Codec, Cursor, Position, Query, Scan, write_json};
 use ottla_operations::units::now_ms;
 use ottla_web::{ApiError, Caller, Request};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use crate::backend::{Backend, describe, partition};
-use crate::cursor::Cursor;
 use crate::errors::{self, RETRIABLE, TOPIC_NOT_FOUND};
+use crate::failure::Failure;
 use crate::limits;
 
 /// [`Reader::next`] returns after the record that exceeds this size.
@@ -37,7 +37,6 @@ pub struct Reader {
     codec: Codec,
     /// Matches that have not become rows yet.
     matches: VecDeque<ConsumerRecord>,
-    has_returned_rows: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -58,20 +57,13 @@ impl Reader {
         request: &Request,
         mut query: Query,
         resume: Option<&str>,
-    ) -> Result<Reader, ApiError> {
+    ) -> Result<Reader, Failure> {
         apply_parameters(request, &mut query)?;
         let cursor = resume.or(parameter(request, "cursor")).map(str::parse);
-        let cursor: Option<Cursor> = cursor.transpose().map_err(invalid)?;
+        query.resume = cursor.transpose().map_err(invalid)?;
         let (caller, permit) = (&request.caller, backend.reserve_stream()?);
         let topic = describe(caller, &query.topics[0]).await?;
         query.partitions = partitions(request, &topic)?;
-        if let Some(cursor) = cursor {
-            // The cursor has seen nothing of a new partition, or of a recreated topic.
-            query.from = Position::Start;
-            if cursor.topic_id.is_none_or(|it| it == topic.id) {
-                query.resume = cursor.offsets;
-            }
-        }
         let registry = match request.flag("raw")? {
             true => None,
             false => backend.clients(caller).schemas.registry()?,
@@ -79,34 +71,30 @@ impl Reader {
         let codec = Codec::with_header_limit(limits::RECORD_HEADERS).with_registry(registry);
         query.codec = codec.clone();
         let consumer = (caller.consumer()).set("buffer.memory", prefetched_bytes(&query));
-        let scan = async { Scan::start(&caller.admin()?, consumer, query).await };
-        let scan = scan.await.map_err(errors::kafka)?;
+        let admin = caller.admin().map_err(errors::kafka)?;
+        let scan = Scan::start(&admin, consumer, query).await?;
         // A cursor could not tell such a partition from a new one.
         if let Some(index) = scan.offline().first().map(|it| it.partition) {
             let why = format!("partition {index} has no leader: try again, or select others");
-            return Err(ApiError::new(RETRIABLE, why));
+            return Err(ApiError::new(RETRIABLE, why).into());
         }
         Ok(Reader {
-            cursor: Cursor {
-                offsets: scan.positions(),
-                topic_id: Some(topic.id),
-            },
+            cursor: scan.cursor(),
             scan,
             topic: topic.name,
             codec,
             matches: VecDeque::new(),
-            has_returned_rows: false,
             _permit: permit,
         })
     }
 
     /// Returns the next rows, which are often none, or `None` at the end. The caller passes each
     /// to [`Reader::advance`] before it calls this again.
-    pub async fn next(&mut self) -> Result<Option<Vec<Row>>, ApiError> {
+    pub async fn next(&mut self) -> Result<Option<Vec<Row>>, Failure> {
         if self.matches.is_empty() {
             // This passes the records that did not match, and adds new partitions.
-            self.cursor.offsets = self.scan.positions();
-            let Some(matches) = self.scan.next().await.map_err(errors::kafka)? else {
+            self.cursor = self.scan.cursor();
+            let Some(matches) = self.scan.next().await? else {
                 return Ok(None);
             };
             self.matches = matches.into();
@@ -121,32 +109,23 @@ impl Reader {
         if self.codec.has_missed_schemas() {
             let cause = self.codec.take_warnings().pop().unwrap_or_default();
             let why = format!("the Schema Registry failed: try again, or set raw=true. {cause}");
-            return Err(errors::error(RETRIABLE, why));
+            return Err(errors::error(RETRIABLE, why).into());
         }
         Ok(Some(rows))
     }
 
-    /// Whether a row can be from a recreated topic. A consumer that knew the old topic restarts at
-    /// the first record. One that has only seen the new topic starts at the cursor.
-    pub fn may_be_recreated(&self, row: &Row) -> bool {
-        let next = self.cursor.offsets.get(&row.partition);
-        !self.has_returned_rows || row.offset == 0 || next.is_some_and(|it| row.offset < *it)
-    }
-
     /// Fails if the cursor belongs to a deleted topic. The consumer reports all other failures.
-    pub async fn check_topic(&self, caller: &Caller) -> Result<(), ApiError> {
+    pub async fn check_topic(&self, caller: &Caller) -> Result<(), Failure> {
         match describe(caller, &self.topic).await {
             Ok(topic) if self.cursor.topic_id.as_ref() != Some(&topic.id) => {
-                let why = format!("topic {} has been recreated: reconnect", self.topic);
-                Err(ApiError::new(RETRIABLE, why))
+                Ok(self.scan.check_topics().await?)
             }
-            Err(error) if error.code == TOPIC_NOT_FOUND => Err(error),
+            Err(error) if error.code == TOPIC_NOT_FOUND => Err(error.into()),
             _ => Ok(()),
         }
     }
 
     pub fn advance(&mut self, row: &Row) {
-        self.has_returned_rows = true;
         let next = row.offset.saturating_add(1);
         self.cursor.offsets.insert(row.partition, next);
     }

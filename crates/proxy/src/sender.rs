@@ -1,26 +1,24 @@
 //! Converts the keys and values of produce requests to bytes, and hands records to the caller's
 //! producer.
 
-use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use hyper::header::{HeaderValue, WARNING};
 use ottla_client::admin::TopicDescription;
 use ottla_client::{Delivery, ErrorKind, Outgoing, Position};
-use ottla_schema_client::{Format, Value, Writer};
-use ottla_web::{ApiError, Caller, Response};
+use ottla_schema_client::formats::BytesText;
+use ottla_schema_client::{Format, Part, Value, Writer};
+use ottla_web::{ApiError, Caller};
 use serde_json::value::RawValue;
 
-use crate::avro::AvroInput;
 use crate::backend::{Backend, Clients, describe};
 use crate::errors::{self, DATA_MISMATCH, RETRIABLE, TOPIC_NOT_FOUND};
-use crate::limits;
 use crate::producers::Shared;
 use crate::schemas::Choice;
+use crate::{json_key, limits};
 
 /// How the JSON of a key or a value becomes bytes.
 #[derive(Clone)]
@@ -29,13 +27,22 @@ pub enum Encoder {
     Binary,
     /// The text of any JSON value, as it was sent.
     Json,
+    /// Any JSON value, in the one spelling that the REST Proxy gives it.
+    JsonKey,
     /// A string, as UTF-8.
     String,
     Schema(Arc<Writer>),
 }
 
 impl Encoder {
-    pub fn encode(&self, json: &RawValue, sender: &Sender) -> Result<Vec<u8>, ApiError> {
+    pub fn json(part: Part) -> Encoder {
+        match part {
+            Part::Key => Encoder::JsonKey,
+            Part::Value => Encoder::Json,
+        }
+    }
+
+    pub fn encode(&self, json: &RawValue) -> Result<Vec<u8>, ApiError> {
         let string = || {
             let text = serde_json::from_str::<String>(json.get());
             text.map_err(|why| errors::error(422, why))
@@ -43,20 +50,22 @@ impl Encoder {
         match self {
             Encoder::Binary => base64(&string()?),
             Encoder::Json => Ok(json.get().into()),
+            Encoder::JsonKey => json_key::encode(json.get()).map_err(|why| errors::error(422, why)),
             Encoder::String => Ok(string()?.into_bytes()),
             Encoder::Schema(writer) => {
                 let value = Value::from_json(json.get().as_bytes());
                 let value = value.map_err(|why| errors::error(DATA_MISMATCH, why))?;
-                let encoded = writer.encode_with(&value, None, sender.avro.bytes);
-                let (bytes, caveats) = encoded.map_err(errors::schema)?;
-                if writer.format() == Format::Avro
-                    && let Some(warning) = sender.avro.warning(&sender.topic, caveats)
-                {
-                    sender.warning.get_or_init(|| warning);
-                }
-                Ok(bytes)
+                let encoded = writer.encode_with(&value, None, BytesText::Latin1);
+                Ok(encoded.map_err(errors::schema)?.0)
             }
         }
+    }
+
+    /// The bytes of a null. The REST Proxy stores JSON's `null` if a JSON schema allows it, and a
+    /// tombstone in its place would delete the key.
+    pub fn null(&self) -> Option<Vec<u8>> {
+        let writer = self.writer().filter(|it| it.format() == Format::Json)?;
+        writer.encode(&Value::Null).ok()
     }
 
     pub fn writer(&self) -> Option<&Writer> {
@@ -79,9 +88,6 @@ pub struct Sender {
     pub description: Option<TopicDescription>,
     producer: Rc<Shared>,
     clients: Rc<Clients>,
-    avro: Rc<AvroInput>,
-    /// The first warning about a record.
-    warning: OnceCell<String>,
     /// The timeout of a record that the producer did not accept, or an outage of the registry.
     stalled: Option<ApiError>,
     /// The last schema that the registry rejected.
@@ -114,8 +120,6 @@ impl Sender {
             description,
             producer: producer.map_err(errors::kafka)?,
             clients,
-            avro: backend.avro.clone(),
-            warning: OnceCell::new(),
             stalled: None,
             rejected: None,
         })
@@ -146,17 +150,6 @@ impl Sender {
             ErrorKind::TimedOut => self.stalled.insert(errors::kafka(why)).clone(),
             _ => errors::kafka(why),
         })
-    }
-
-    /// Adds the warning about the records so far as a header, if there is one.
-    pub fn warn(&self, mut response: Response) -> Response {
-        if let Some(warning) = self.warning.get() {
-            let is_plain = |it: char| matches!(it, ' '..='~') && !matches!(it, '"' | '\\');
-            let text = format!("299 - \"{}\"", warning.replace(|it| !is_plain(it), "?"));
-            let value = HeaderValue::try_from(text).expect("the text is printable ASCII");
-            response.headers_mut().insert(WARNING, value);
-        }
-        response
     }
 
     pub fn is_stalled(&self) -> bool {

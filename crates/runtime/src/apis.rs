@@ -22,7 +22,6 @@ pub use ottla_settings::routes::ApiRoute;
 
 /// The setting that names a file with the registry's own client settings.
 pub const REGISTRY_CLIENT_CONFIG: &str = "schema-registry-client-config";
-const AVRO_JSON: &str = "http-avro-json";
 
 /// The `ssl.*` settings with which a client verifies the brokers.
 const TRUST: [&str; 5] = [
@@ -52,8 +51,6 @@ pub struct ApiSettings {
     pub proxy: Option<(Address, String)>,
     /// `http-plaintext`: whether both serve HTTP without TLS, on any address.
     pub plaintext: bool,
-    /// `http-avro-json`: whether the HTTP API reads bytes as in Avro's JSON encoding.
-    pub avro_json: bool,
 }
 
 impl ApiSettings {
@@ -82,12 +79,10 @@ impl ApiSettings {
             registry_client: file.transpose()?,
             proxy: address("http")?,
             plaintext: flag(PLAINTEXT)?,
-            avro_json: flag(AVRO_JSON)?,
         };
         let serves_http = apis.any().is_some() || find("metrics").is_some();
         for (key, needs, has) in [
             (key, "schema-registry", apis.registry.is_some()),
-            (AVRO_JSON, "http", apis.proxy.is_some()),
             (PLAINTEXT, "schema-registry, http or metrics", serves_http),
         ] {
             let said = find(key).filter(|_| !has).map(|it| it.said(key));

@@ -13,7 +13,7 @@ use ottla_metadata::config::{SHIPPED, Scope, displayed};
 use ottla_settings::failure::Failure;
 
 /// The keys of Ottla's own flags, as written in a file.
-pub const OWN: [&str; 16] = [
+pub const OWN: [&str; 15] = [
     "data-dir",
     "listen",
     "advertise",
@@ -27,7 +27,6 @@ pub const OWN: [&str; 16] = [
     "schema-registry",
     "schema-registry-client-config",
     "http",
-    "http-avro-json",
     "http-plaintext",
     "log",
 ];

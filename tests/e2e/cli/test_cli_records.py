@@ -121,6 +121,36 @@ def test_group_commits_only_what_was_printed(cli: Cli, broker: Any, name: str) -
     assert cli("consume", name, "--group", name, "--until", "end") == ""
 
 
+def test_deleted_records_are_never_skipped(cli: Cli, name: str) -> None:
+    cli("produce", name, stdin=numbers(10))
+    assert cli("consume", name, "--group", name, "--count", 3) == numbers(3)
+    cli("topic", "trim", name, "--before", 8, "--yes")
+    for start in (["--from", 3], ["--group", name], ["--group", name, "--from", "end"]):
+        assert f"offsets 3 to 7 of {name}-0" in cli.error("consume", name, "--until", "end", *start)
+    cli("group", "reset", name, "--to", "start", "--yes")
+    for start in ([], ["--group", name], ["--group", f"{name}-new"]):
+        assert cli("consume", name, "--until", "end", *start) == "8\n9\n"
+
+
+def test_consumer_fails_when_a_deletion_overtakes_it(cli: Cli, name: str) -> None:
+    cli("produce", name, stdin=f"{'x' * 500_000}\n" * 40)
+    with cli.start("consume", name, "--until", "end", "--format", "%o %s\\n", "-X", "buffer.memory=2000000") as consumer:
+        assert consumer.stdout.read(1) == b"0"
+        cli("topic", "trim", name, "--before", 39, "--yes")
+        printed, error = consumer.communicate(timeout=120)
+    assert consumer.returncode == 1 and f"offsets {len(printed.splitlines())} to 38" in error.decode()
+
+
+def test_follower_reports_a_recreated_topic_and_reads_it_from_its_start(cli: Cli, name: str) -> None:
+    cli("produce", name, stdin="old\n")
+    with cli.start("consume", name, "--count", 3) as consumer:
+        assert consumer.stdout.readline() == b"old\n"
+        cli("topic", "delete", name, "--yes")
+        cli("produce", name, stdin="a\nb\n")
+        printed, error = consumer.communicate(timeout=120)
+    assert printed == b"a\nb\n" and b"recreated" in error
+
+
 def test_share_group_accepts_what_was_printed(cli: Cli, name: str) -> None:
     cli("produce", name, stdin=numbers(4))
     cli("group", "config", name, "-c", "share.auto.offset.reset=earliest", "--yes")  # for Kafka

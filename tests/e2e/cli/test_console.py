@@ -359,6 +359,16 @@ def test_export_has_every_match_and_can_be_reloaded(browser: Browser, broker: An
     assert browser.get("/topic/export", name="exported", tail="on").status == browser.get("/topic/export", name="absent").status == 400
 
 
+def test_search_and_export_report_deleted_records(browser: Browser, broker: Any, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, broker.address)
+    cli("produce", "trimmed", stdin="a\nb\nc\n")
+    cli("topic", "trim", "trimmed", "--before", 2, "--yes")
+    assert "offsets 1 to 1 of trimmed-0" in browser.scan(name="trimmed", resume="0:1", **{"from": "start"}).text
+    assert "created again" in browser.scan(name="trimmed", resume="0:2@old", **{"from": "start"}).text
+    assert browser.get("/topic/export", name="trimmed", **{"from": "0"}).status == 410
+    assert browser.get("/topic/download", name="trimmed", record="0:0").status == 404
+
+
 def test_incomplete_export_ends_with_its_reason(browser: Browser, broker: Any, tmp_path: Path) -> None:
     cli = Cli(tmp_path, broker.address)
     cli("produce", "oversized", stdin="first")

@@ -20,6 +20,7 @@ import pytest
 from brokers import clean_environment, wait_until
 from certificates import Authority, password_of
 from commands import DEADLINE_SECONDS
+from confluent_kafka import Producer
 from launcher import Cluster
 from logins import PLAIN, SCRAM_512
 from secured import (
@@ -219,6 +220,16 @@ def test_keys_follow_the_partitions_of_a_recreated_topic(api, raw, name):
         wait_until(lambda: raw.topic(name).error_code, "the deletion", DEADLINE_SECONDS)
 
 
+def test_keys_partitions_and_timestamps_have_the_meaning_of_the_rest_proxy(api, raw, name):
+    raw.create(name, 2)
+    key = {"id": "é", "n": 1}
+    offsets = api.v2(f"{name}/partitions/0", [{"key": key, "partition": 1}, {"key": key}]).json["offsets"]
+    assert [it["partition"] for it in offsets] == [1, 0]
+    reports = api.v3(name, *({"key": {"type": "JSON", "data": key}, "partition_id": 0, "timestamp": it} for it in (1769850000, 1769850000000))).lines
+    assert [it["timestamp"] for it in reports] == ["2026-01-31T09:00:00.000Z"] * 2
+    assert [it.key for it in raw.records(name)] == ['{"id":"é","n":1}'.encode()] * 3
+
+
 def test_v3_reports_each_record_in_order(api, raw, topic):
     first = {"key": {"type": "BINARY", "data": b64(b"\xff")}, "value": {"type": "JSON", "data": [1]}, "timestamp": "2026-01-31T09:00:00Z",
              "headers": [{"name": "a", "value": b64(b"1")}, {"name": "b"}]}
@@ -328,19 +339,22 @@ def test_records_with_a_schema_round_trip(api, registry, raw, topic, format):
 MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}
 
 
-def test_avro_bytes_follow_the_setting_and_the_default_warns(api, own, topic):
+def test_avro_values_have_the_meaning_of_the_rest_proxy(api, topic):
     schema = json.dumps({"type": "record", "name": "Row", "fields": [{"name": "data", "type": ["null", "bytes"]}, {"name": "price", "type": MONEY}]})
-    record = {"value": {"data": {"bytes": "paid"}, "price": "09"}}
-    response = api.v2(topic, [record], "avro", value_schema=schema)
-    assert "Row.data" in response.headers["Warning"] and "--http-avro-json" in response.headers["Warning"]
-    assert "Warning" not in api.v2(topic, [{"value": {"price": 1.5}}], "avro", value_schema_id=str(response.json["value_schema_id"])).headers
-    assert api.values(topic) == [{"data": "paid", "price": "9.00"}, {"data": None, "price": "1.50"}]
+    row = {"data": {"bytes": "paid"}, "price": "09"}
+    assert api.v2(topic, [{"value": row}, {"value": {**row, "price": 123.45}}], "avro", value_schema=schema).json
+    assert api.v3(topic, {"value": {"data": row}}).json
+    for field, value in (("price", "€"), ("price", "123.45"), ("data", b64(b"paid"))):
+        assert api.v2(topic, [{"value": {**row, field: value}}], "avro", value_schema=schema).fails(42203, f"Row.{field}")
+    assert api.values(topic) == [{"data": b64(b"paid"), "price": "123.45"}] * 3
 
-    proxy = Client.of(own(settings=APIS, arguments=["--http-avro-json"]).start())
-    responses = [proxy.v2("t", [record], "avro", value_schema=schema), proxy.v3("t", {"value": {"data": record["value"]}})]
-    assert not any("Warning" in it.headers for it in responses)
-    assert proxy.values("t") == [{"data": b64(b"paid"), "price": "123.45"}] * 2
-    assert proxy.v2("t", [{"value": {"price": "€"}}], "avro", value_schema=schema).fails(42203, "Row.price")
+
+def test_null_is_no_tombstone_if_a_json_schema_allows_it(api, raw, topic):
+    assert api.v3(topic, {"value": {"data": None}}).json
+    id = api.v2(topic, [{"value": None}], "jsonschema", value_schema='{"type": ["null", "string"]}').json["value_schema_id"]
+    assert api.v3(topic, {"value": {"data": None}}, {"value": {"type": "JSON", "data": None}}, {}).status == 200
+    null = b"\0" + id.to_bytes(4) + b"null"
+    assert [it.value for it in raw.records(topic)] == [None, null, null, None, None]
 
 
 def test_json_schema_record_keeps_its_digits(api, topic):
@@ -408,7 +422,6 @@ def test_pages_return_each_record_once(api, raw, name):
     assert sorted(api.values(name, partition="0,2", **{"from": -1})) == ["23", "24"]
     assert sorted(api.values(name, filter=["value~2", "value!=2", "partition=0"])) == ["12", "21", "24"]
     assert api.values(name, cursor="0:9,1:8")[0] == "2"
-    assert len(api.values(name, cursor="0:9,1:8,2:8@id-of-a-deleted-topic")) == 25
     for query in [{"from": "x"}, {"cursor": "0"}, {"limit": -1}, {"isolation": "x"}, {"raw": "x"}]:
         assert api.get(f"/topics/{name}/records", **query).fails(400, *query)
 
@@ -438,7 +451,7 @@ def test_event_stream_with_a_cursor_beyond_the_end_repeats_nothing(api, topic):
 
 
 @pytest.mark.parametrize("old", [0, 2])
-def test_event_stream_restarts_in_a_recreated_topic(api, raw, topic, old):
+def test_recreated_topic_is_an_error_with_a_cursor_for_its_start(api, raw, topic, old):
     for _ in range(old):
         assert api.v3(topic, text("a")).json
     with api.events(topic) as events:
@@ -447,8 +460,55 @@ def test_event_stream_restarts_in_a_recreated_topic(api, raw, topic, old):
         wait_until(lambda: raw.topic(topic).error_code, "the deletion", DEADLINE_SECONDS)
         raw.create(topic)
         raw.produce(topic, batch([Record(value=it) for it in (b"c", b"d", b"e")]))
-        assert after_positions(events).name == "failure"
-    assert api.values(topic, cursor=last_id) == ["c", "d", "e"]
+        failure = after_positions(events)
+    assert (failure.name, failure.data["error_code"]) == ("failure", 41002)
+    for response in (api.get(f"/topics/{topic}/records", cursor=last_id), api.request("GET", f"/topics/{topic}/events", Last_Event_ID=last_id)):
+        assert response.fails(41002, "created again") and response.lines == [failure.data]
+    assert api.values(topic, cursor=failure.data["cursor"]) == ["c", "d", "e"]
+
+
+def trim(raw: Any, topic: str, offset: int, partition: int = 0) -> None:
+    raw.ask("DeleteRecords", 2, timeout_ms=30_000, topics=[{"name": topic, "partitions": [{"partition_index": partition, "offset": offset}]}])
+
+
+def test_deleted_records_are_an_error_with_a_cursor_after_them(api, raw, name):
+    raw.create(name, 2)
+    assert api.v2(name, [{"value": it, "partition": it % 2} for it in range(8)]).json
+    records, id = f"/topics/{name}/records", api.get(f"/topics/{name}/records").json["cursor"].split("@")[1]
+    trim(raw, name, 3, 1)
+    cursor = f"0:3,1:1@{id}"
+    for response in (api.get(records, cursor=cursor), api.get(f"/topics/{name}/events", cursor=cursor),
+                     api.request("GET", f"/topics/{name}/events", Last_Event_ID=cursor)):
+        assert response.fails(41001, f"offsets 1 to 2 of {name}-1") and response.lines[0]["cursor"] == f"0:3,1:3@{id}"
+    assert sorted(api.values(name, cursor=f"0:3,1:3@{id}")) == ["6", "7"]
+    assert api.get(records, **{"from": 2}).fails(41001, "offsets 2 to 2")
+    assert api.get(records, cursor=f"0:4@{id}").fails(41001, "offsets 0 to 2"), "the cursor has not seen a new partition"
+    assert api.get(records, cursor=f"0:9,1:4@{id}").fails(41003, "offsets 4 to 8")
+    assert api.values(name, partition=1) == ["7"]
+
+
+def test_deleted_marker_is_no_missed_record(api, broker, raw, topic):
+    producer = Producer({"bootstrap.servers": broker.address, "transactional.id": topic})
+    producer.init_transactions(DEADLINE_SECONDS)
+    producer.begin_transaction()
+    producer.produce(topic, b"a")
+    producer.commit_transaction(DEADLINE_SECONDS)
+    wait_until(lambda: api.values(topic), "the commit")
+    cursor = api.get(f"/topics/{topic}/records").json["cursor"]
+    trim(raw, topic, 2)
+    assert api.values(topic, cursor=cursor) == []
+
+
+def test_event_stream_fails_when_a_deletion_overtakes_it(api, raw, topic):
+    for _ in range(80):
+        raw.produce(topic, batch([Record(value=b"x" * 500_000)]))
+    with api.events(topic, **{"from": "start"}) as events:
+        next(events)
+        trim(raw, topic, 79)
+        *rest, failure = (it for it in events if it.name != "position")
+    assert [it.data["offset"] for it in rest] == list(range(len(rest)))
+    assert (failure.name, failure.data["error_code"]) == ("failure", 41001) and f"offsets {len(rest)} to 78" in failure.data["message"]
+    assert len(api.values(topic, cursor=failure.data["cursor"])) == 1
 
 
 def test_closed_streams_free_their_connections(api, broker, topic):

@@ -107,6 +107,7 @@ pub(crate) fn run(arguments: Arguments, cx: &Context) -> Result {
         partitions: arguments.partition,
         from: arguments.from.unwrap_or_default(),
         until: arguments.until,
+        follows_recreated: arguments.until.is_none(),
         filters: arguments.filter,
         read_uncommitted: isolation == Some("read_uncommitted"),
         limits: Limits {

@@ -2,12 +2,15 @@
 //!
 //! Invariant: a record is committed or accepted only after it has been flushed to the output.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use ottla_client::{Blocking, Consumer, ConsumerRecord, ErrorKind, Polled, ShareConsumer};
+use ottla_client::admin::ListGroupOffsets;
+use ottla_client::{
+    Blocking, Consumer, ConsumerRecord, ErrorCode, ErrorKind, Polled, ShareConsumer, TopicPartition,
+};
 use ottla_machine::CollectBTree;
-use ottla_operations::records::{Ends, Position, Query};
+use ottla_operations::records::{Ends, GapCause, Position, Query};
 
 use super::printer::Printer;
 use crate::context::Context;
@@ -72,10 +75,12 @@ pub(super) fn consume(
         }
         None => None,
     };
+    check_offsets(group, query, cx)?;
+    // The default also starts at the earliest offset, but fails at one that has been deleted.
     let reset = if query.from == Position::End {
         "latest"
     } else {
-        "earliest"
+        ""
     };
     let consumer = (cx.connection()?.consumer())
         .group(group)
@@ -90,7 +95,14 @@ pub(super) fn consume(
             consumer.subscribe(topics)?;
         }
         let most = printer.left.min(GROUP_BATCH) as usize;
-        if let Some(Polled::Records(batch)) = consumer.poll(most, POLL_TIMEOUT).wait()? {
+        let polled = consumer.poll(most, POLL_TIMEOUT).wait();
+        if polled
+            .as_ref()
+            .is_err_and(|it| it.is(ErrorCode::OffsetOutOfRange))
+        {
+            check_offsets(group, query, cx)?;
+        }
+        if let Some(Polled::Records(batch)) = polled? {
             let is_wanted =
                 |it: &ConsumerRecord| ends.as_ref().is_none_or(|ends| ends.includes(it));
             let records: Vec<_> = batch.iter().filter(is_wanted).collect();
@@ -107,6 +119,30 @@ pub(super) fn consume(
         }
     }
     Ok(consumer.close(CLOSE_TIMEOUT).wait()?)
+}
+
+/// Fails if the group's next records have been deleted.
+fn check_offsets(group: &str, query: &Query, cx: &Context) -> Result {
+    let (partitions, _) = query.partitions(cx.admin()?).wait()?;
+    let partitions: BTreeSet<_> = partitions.into_iter().collect_btree();
+    let call = ListGroupOffsets {
+        group: group.to_owned(),
+        require_stable: false,
+    };
+    let committed = cx.admin()?.run(call).wait()?.into_iter();
+    let committed = committed.map(|it| (TopicPartition::new(it.topic, it.partition), it.offset));
+    let committed = committed
+        .filter(|(id, _)| partitions.contains(id))
+        .collect_btree();
+    let deleted = query.deleted(cx.admin()?, &committed).wait()?;
+    if deleted.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "group {group} cannot continue: {}",
+        GapCause::Deleted(deleted)
+    );
+    Err(Error::failed(why).hint("`ottla group reset --to start` moves it to the oldest records."))
 }
 
 /// Whether the group is stable, so that an empty assignment means that there is nothing to read.

@@ -11,8 +11,10 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use maud::{Markup, html};
-use ottla_client::{ConsumerRecord, Error};
-use ottla_operations::records::{self, Codec, DataTypes, Limits, Position, Query, Scan, Stop};
+use ottla_client::ConsumerRecord;
+use ottla_operations::records::{
+    self, Codec, DataTypes, Limits, Position, Query, Scan, ScanError, Stop,
+};
 use ottla_operations::units::now_ms;
 use tokio::task::{spawn_local, yield_now};
 
@@ -59,9 +61,11 @@ pub fn query(fields: &Fields) -> Result<Query, Problem> {
             Position::parse(from, now_ms()).map_err(Problem::invalid)?
         }
     };
-    for pair in fields.text("resume").split_terminator('_') {
-        query.resume.extend([place(pair)?]);
-    }
+    let resume = Some(fields.text("resume")).filter(|it| !it.is_empty());
+    query.resume = resume
+        .map(str::parse)
+        .transpose()
+        .map_err(Problem::invalid)?;
     Ok(query)
 }
 
@@ -92,7 +96,7 @@ fn place(text: &str) -> Result<(i32, i64), Problem> {
     place.ok_or_else(|| Problem::invalid(format!("\"{text}\" is not PARTITION:OFFSET.")))
 }
 
-pub async fn start(visit: &Visit, query: Query) -> Result<Scan, Error> {
+pub async fn start(visit: &Visit, query: Query) -> Result<Scan, ScanError> {
     let monitor = visit.monitor();
     Scan::start(&monitor.admin, monitor.consumer(), query).await
 }
@@ -109,19 +113,22 @@ pub async fn fetch_one(visit: &Visit, most_bytes: usize) -> Result<ConsumerRecor
         limits: bounded(Some(1)),
         ..Query::default()
     };
-    let mut scan = start(visit, query).await?;
+    let missing = || {
+        Problem::not_found(format!(
+            "Partition {partition} has no readable record at offset {offset}."
+        ))
+    };
+    let mut scan = match start(visit, query).await {
+        Err(ScanError::Gap(_)) => return Err(missing()),
+        started => started?,
+    };
     while let Some(records) = scan.next().await? {
         if let Some(record) = records.into_iter().find(|it| it.offset() == offset) {
             check_size(&record, most_bytes)?;
             return Ok(record);
         }
     }
-    Err(match scan.obstacle() {
-        Some(error) => error.into(),
-        None => Problem::not_found(format!(
-            "Partition {partition} has no readable record at offset {offset}."
-        )),
-    })
+    Err(scan.obstacle().map_or_else(missing, Problem::from))
 }
 
 /// Fails if a record is too large to convert in memory.
@@ -291,10 +298,7 @@ fn obstacles(scan: &Scan) -> Markup {
 fn summary(visit: &Visit, scan: &Scan, is_forward: bool) -> Markup {
     let (progress, fields) = (scan.progress(), &visit.fields);
     let is_complete = progress.stop == Some(Stop::End) || Some(progress.done) == progress.total;
-    let positions = scan.positions().into_iter();
-    let resume: Vec<String> = positions
-        .map(|(index, at)| format!("{index}:{at}"))
-        .collect();
+    let resume = scan.cursor().to_string();
     let link = |change| fields.link("/topic/records", &[change]);
     let export = fields.link("/topic/export", &[("resume", "")]);
     html! {
@@ -317,7 +321,7 @@ fn summary(visit: &Visit, scan: &Scan, is_forward: bool) -> Markup {
         }
         .row {
             @if is_forward && !is_complete {
-                a.button.small href=(link(("resume", &resume.join("_")))) { "Continue" }
+                a.button.small href=(link(("resume", &resume))) { "Continue" }
             } @else if !is_forward && 0 < progress.records {
                 a.button.small href=(link(("from", "start"))) { "Read from the start" }
             }

@@ -36,6 +36,11 @@ impl Ends {
         end.is_some_and(|end| record.offset() < *end)
     }
 
+    /// The offset before which a partition stops.
+    pub(super) fn of(&self, id: &TopicPartition) -> i64 {
+        self.ends.get(id).copied().unwrap_or(0)
+    }
+
     /// Ends a partition early.
     pub(crate) fn finish(&mut self, id: &TopicPartition) {
         self.ends.remove(id);
@@ -47,7 +52,7 @@ impl Ends {
         let (mut remaining, mut complete, mut cause) = (0u64, Vec::new(), None);
         for it in consumer.status()?.partitions {
             let id = TopicPartition::new(it.topic, it.partition);
-            let end = self.ends.get(&id).copied().unwrap_or(0);
+            let end = self.of(&id);
             match end.saturating_sub(it.position.unwrap_or(0)) {
                 left @ 1.. => {
                     remaining = remaining.saturating_add(left as u64);

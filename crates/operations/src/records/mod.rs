@@ -3,9 +3,11 @@
 
 mod codec;
 pub mod csv;
+mod cursor;
 mod data_type;
 mod ends;
 mod filter;
+mod gap;
 mod json;
 mod json_text;
 mod lines;
@@ -18,9 +20,11 @@ mod time_search;
 
 pub use codec::Codec;
 pub(crate) use codec::named_schemas;
+pub use cursor::Cursor;
 pub use data_type::{DataType, DataTypes};
 pub use ends::Ends;
 pub use filter::Filter;
+pub use gap::{Gap, GapCause, ScanError};
 pub use json::{parse_json, parse_typed_json, write_json};
 pub use lines::Lines;
 pub use position::{Position, format_time, parse_time};

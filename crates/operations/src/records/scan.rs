@@ -3,8 +3,11 @@
 //!
 //! Each call of [`Scan::next`] does a bounded amount of work and returns within a moment, so the
 //! caller can show progress in between, and cancels a scan by no longer calling it.
+//!
+//! Invariant: a scan skips no record. If its next ones have been deleted, it fails with a [`Gap`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_client::admin::{DescribeTopics, ListPartitionOffsets, ListTopics, TopicDescription};
@@ -15,8 +18,10 @@ use ottla_client::{
 use ottla_machine::CollectBTree;
 
 use super::codec::Codec;
+use super::cursor::Cursor;
 use super::ends::Ends;
 use super::filter::Filter;
+use super::gap::{Gap, GapCause, ScanError, deleted};
 use super::position::Position;
 use super::time_search::{Searches, first_since};
 use crate::offload::offload;
@@ -32,7 +37,7 @@ const MIN_SEARCH_TIME: Duration = Duration::from_secs(10);
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// The records to read. Positions outside a partition's log move to its nearest end.
+/// The records to read. A position beyond the end of a log means its end.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
     /// The topics' names.
@@ -45,8 +50,11 @@ pub struct Query {
     pub from: Position,
     /// The first record that is left out. `None` follows the topics.
     pub until: Option<Position>,
-    /// Overrides `from` by partition, to continue from [`Scan::positions`].
-    pub resume: BTreeMap<i32, i64>,
+    /// Overrides `from`, to continue from [`Scan::cursor`]. A partition that it does not list is
+    /// read from its start.
+    pub resume: Option<Cursor>,
+    /// Whether to read a recreated topic from its start, as a consumer does, instead of failing.
+    pub follows_recreated: bool,
     /// A record has to match all of these.
     pub filters: Vec<Filter>,
     /// Whether to include the records of open and aborted transactions.
@@ -106,6 +114,8 @@ pub struct Scan {
     /// The selected partitions that had a leader at the start, and the others.
     online: Vec<TopicPartition>,
     offline: Vec<TopicPartition>,
+    /// The ids of the topics at the start, by name.
+    topic_ids: BTreeMap<String, String>,
     positions: Offsets,
     ends: Option<Ends>,
     progress: Progress,
@@ -144,7 +154,15 @@ impl Query {
         &self,
         admin: &Admin,
     ) -> Result<(Vec<TopicPartition>, Vec<TopicPartition>), Error> {
-        let (topics, mut missing) = self.describe(admin).await?;
+        let (topics, missing) = self.describe(admin).await?;
+        self.select(&topics, missing)
+    }
+
+    fn select(
+        &self,
+        topics: &[TopicDescription],
+        mut missing: BTreeMap<String, Error>,
+    ) -> Result<(Vec<TopicPartition>, Vec<TopicPartition>), Error> {
         if let Some((_, error)) = missing.pop_first()
             && (self.until.is_some() || topics.is_empty())
         {
@@ -160,7 +178,7 @@ impl Query {
         }
         let (mut online, mut offline) = (Vec::new(), Vec::new());
         for topic in topics {
-            for it in topic.partitions {
+            for it in &topic.partitions {
                 if self.partitions.is_empty() || self.partitions.contains(&it.partition) {
                     let list = it.leader.map_or(&mut offline, |_| &mut online);
                     list.push(TopicPartition::new(topic.name.as_str(), it.partition));
@@ -174,7 +192,7 @@ impl Query {
     pub fn consumer(&self, builder: Builder<Consumer>) -> Result<Consumer, Error> {
         builder
             .set("enable.auto.commit", false)
-            .set("auto.offset.reset", "earliest")
+            .set("auto.offset.reset", "none")
             .set("isolation.level", self.isolation_level())
             .build()
     }
@@ -201,6 +219,17 @@ impl Query {
         let limit = self.limits.time.map(|it| it.max(MIN_SEARCH_TIME));
         offsets.extend(first_since(consumer, &searches, limit).await?);
         Ok(offsets)
+    }
+
+    /// The offsets from each position to the start of its log, where records have been deleted.
+    pub async fn deleted(
+        &self,
+        admin: &Admin,
+        positions: &Offsets,
+    ) -> Result<BTreeMap<TopicPartition, Range<i64>>, Error> {
+        let partitions: Vec<_> = positions.keys().cloned().collect();
+        let starts = self.list(admin, &partitions, Start::Earliest).await?;
+        Ok(deleted(positions, &starts))
     }
 
     /// Looks up any position but a time.
@@ -258,14 +287,19 @@ impl Scan {
         admin: &Admin,
         consumer: Builder<Consumer>,
         query: Query,
-    ) -> Result<Scan, Error> {
-        let (online, offline) = query.partitions(admin).await?;
+    ) -> Result<Scan, ScanError> {
+        let (topics, missing) = query.describe(admin).await?;
+        let (online, offline) = query.select(&topics, missing)?;
         let mut scan = Scan {
             admin: admin.clone(),
             consumer: query.consumer(consumer)?,
             query,
             online,
             offline,
+            topic_ids: topics
+                .into_iter()
+                .map(|it| (it.name, it.id))
+                .collect_btree(),
             positions: Offsets::new(),
             ends: None,
             progress: Progress::default(),
@@ -273,8 +307,10 @@ impl Scan {
             started_ms: crate::units::now_ms(),
             discovered: Instant::now(),
         };
-        scan.positions = scan.resolve(scan.query.from).await?;
-        scan.resume().await?;
+        match scan.query.resume.clone() {
+            Some(cursor) => scan.resume(&cursor).await?,
+            None => scan.begin().await?,
+        }
         let mut starts = scan.positions.clone();
         if let Some(until) = scan.query.until {
             let ends = scan.resolve(until).await?;
@@ -287,25 +323,98 @@ impl Scan {
         Ok(scan)
     }
 
-    /// Applies [`Query::resume`]. Beyond the end of a log, a live tail's consumer would return to
-    /// the start.
-    async fn resume(&mut self) -> Result<(), Error> {
-        let mut ends = Offsets::new();
-        if self.query.until.is_none() && !self.query.resume.is_empty() {
-            let call = ListPartitionOffsets::new(self.online.iter().cloned(), Start::Latest);
-            let found = self.admin.run(call).await?.all()?.into_iter();
-            ends.extend(found.map(|(id, it)| (id, it.offset)));
+    /// Applies [`Query::from`].
+    async fn begin(&mut self) -> Result<(), ScanError> {
+        self.positions = self.resolve(self.query.from).await?;
+        let Position::Offset(offset) = self.query.from else {
+            return Ok(());
+        };
+        for position in self.positions.values_mut() {
+            *position = offset.min(*position);
         }
-        for (id, offset) in &mut self.positions {
-            if let Some(resumed) = self.query.resume.get(&id.partition) {
-                *offset = *ends.get(id).map_or(resumed, |end| resumed.min(end));
+        self.check_starts().await
+    }
+
+    /// Applies [`Query::resume`]. A cursor with a topic id is from [`Scan::cursor`], so the
+    /// partitions that it lacks are new, and its offsets have existed.
+    async fn resume(&mut self, cursor: &Cursor) -> Result<(), ScanError> {
+        if let (Some(old), Some((topic, id))) = (&cursor.topic_id, self.topic_ids.first_key_value())
+            && old != id
+        {
+            let partitions = self.online.iter().chain(&self.offline);
+            return Err(recreated(topic, id, partitions.map(|it| it.partition)));
+        }
+        let is_exact = cursor.topic_id.is_some();
+        let starts = self.resolve(Position::Start).await?;
+        let position = |(id, start): (&TopicPartition, &i64)| {
+            let unlisted = if is_exact { 0 } else { *start };
+            let offset = cursor.offsets.get(&id.partition).copied();
+            (id.clone(), offset.unwrap_or(unlisted))
+        };
+        self.positions = starts.iter().map(position).collect_btree();
+        self.pass_deleted(deleted(&self.positions, &starts))?;
+        self.clamp_to_ends(is_exact).await
+    }
+
+    /// Fails if a position is before the start of its log.
+    async fn check_starts(&mut self) -> Result<(), ScanError> {
+        let ranges = self.query.deleted(&self.admin, &self.positions).await?;
+        self.pass_deleted(ranges)
+    }
+
+    fn pass_deleted(
+        &mut self,
+        ranges: BTreeMap<TopicPartition, Range<i64>>,
+    ) -> Result<(), ScanError> {
+        if ranges.is_empty() {
+            return Ok(());
+        }
+        self.positions
+            .extend(ranges.iter().map(|(id, range)| (id.clone(), range.end)));
+        Err(self.gap(GapCause::Deleted(ranges)))
+    }
+
+    /// Moves each position that is beyond its log to the end. If the positions `have_existed`, that
+    /// is an error, because other records will get the offsets that were read.
+    async fn clamp_to_ends(&mut self, have_existed: bool) -> Result<(), ScanError> {
+        let call = ListPartitionOffsets::new(self.positions.keys().cloned(), Start::Latest);
+        let mut lost = BTreeMap::new();
+        for (id, end) in self.admin.run(call).await?.all()? {
+            if let Some(position) = self.positions.get_mut(&id).filter(|it| end.offset < **it) {
+                lost.insert(id, end.offset..*position);
+                *position = end.offset;
             }
         }
-        Ok(())
+        match have_existed && !lost.is_empty() {
+            true => Err(self.gap(GapCause::Truncated(lost))),
+            false => Ok(()),
+        }
+    }
+
+    fn gap(&self, cause: GapCause) -> ScanError {
+        let cursor = self.cursor();
+        ScanError::Gap(Gap { cause, cursor })
+    }
+
+    /// Fails if a topic has been recreated since the scan started.
+    pub async fn check_topics(&self) -> Result<(), ScanError> {
+        if self.query.follows_recreated {
+            return Ok(());
+        }
+        let (topics, _) = self.query.describe(&self.admin).await?;
+        let is_new =
+            |it: &&TopicDescription| (self.topic_ids.get(&it.name)).is_some_and(|id| *id != it.id);
+        let Some(topic) = topics.iter().find(is_new) else {
+            return Ok(());
+        };
+        let selected = &self.query.partitions;
+        let partitions = topic.partitions.iter().map(|it| it.partition);
+        let partitions = partitions.filter(|it| selected.is_empty() || selected.contains(it));
+        Err(recreated(&topic.name, &topic.id, partitions))
     }
 
     /// Returns the next matches, which are often none, or `None` once the scan has ended.
-    pub async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>, Error> {
+    pub async fn next(&mut self) -> Result<Option<Vec<ConsumerRecord>>, ScanError> {
         self.progress.stop = self.progress.stop.or_else(|| self.exceeded());
         if self.progress.stop.is_some() {
             return Ok(None);
@@ -313,7 +422,7 @@ impl Scan {
         let mut matches = Vec::new();
         let batch = match self.progress.total {
             Some(0) => Batch::default(),
-            _ => self.poll().await?,
+            _ => self.poll_without_gap().await?,
         };
         let verdicts = self.filter_in_background(&batch).await?;
         for (index, record) in batch.iter().enumerate() {
@@ -336,6 +445,7 @@ impl Scan {
                 matches.push(record);
             }
         }
+        self.pass_unread_offsets()?;
         if let (Some(ends), Some(total)) = (&mut self.ends, self.progress.total) {
             let remaining = ends.remaining(&self.consumer)?;
             self.progress.done = total.saturating_sub(remaining);
@@ -351,12 +461,18 @@ impl Scan {
         self.progress
     }
 
-    /// The offset at which to continue in each partition of a single topic; see [`Query::resume`].
-    pub fn positions(&self) -> BTreeMap<i32, i64> {
-        let positions = self.positions.iter();
-        positions
-            .map(|(id, at)| (id.partition, *at))
-            .collect_btree()
+    /// The place at which to continue in a single topic; see [`Query::resume`].
+    pub fn cursor(&self) -> Cursor {
+        let positions = self.positions.iter().map(|(id, at)| (id.partition, *at));
+        // A partition without a leader stays where it was.
+        let waiting = self.offline.iter().filter_map(|id| {
+            let offset = self.query.resume.as_ref()?.offsets.get(&id.partition)?;
+            Some((id.partition, *offset))
+        });
+        Cursor {
+            offsets: positions.chain(waiting).collect_btree(),
+            topic_id: self.topic_ids.values().next().cloned(),
+        }
     }
 
     /// The partitions that are left out because they had no leader. A live tail adds each one when
@@ -405,6 +521,43 @@ impl Scan {
             Some(Polled::Records(batch)) => Ok(batch),
             _ => Ok(Batch::default()),
         }
+    }
+
+    async fn poll_without_gap(&mut self) -> Result<Batch, ScanError> {
+        let batch = match self.poll().await {
+            Err(error) if error.is(ErrorCode::OffsetOutOfRange) => {
+                self.check_topics().await?;
+                self.pass_unread_offsets()?;
+                self.check_starts().await?;
+                self.clamp_to_ends(true).await?;
+                return Err(error.into());
+            }
+            polled => polled?,
+        };
+        // A consumer that knew the old topic restarts at the first record of a recreated one. One
+        // that has only seen the new topic starts at the position.
+        let may_be_recreated = |record: ConsumerRecord| {
+            let next = self.positions.get(record.topic_partition());
+            let has_gone_back = next.is_some_and(|it| record.offset() < *it);
+            self.progress.records == 0 || record.offset() == 0 || has_gone_back
+        };
+        if batch.iter().any(may_be_recreated) {
+            self.check_topics().await?;
+        }
+        Ok(batch)
+    }
+
+    /// Moves the positions past the markers and aborted records that the consumer has passed.
+    /// Otherwise their deletion would count as a gap.
+    fn pass_unread_offsets(&mut self) -> Result<(), Error> {
+        for it in self.consumer.status()?.partitions {
+            let id = TopicPartition::new(it.topic, it.partition);
+            let end = self.ends.as_ref().map_or(i64::MAX, |ends| ends.of(&id));
+            if let (Some(position), Some(passed)) = (self.positions.get_mut(&id), it.position) {
+                *position = passed.min(end).max(*position);
+            }
+        }
+        Ok(())
     }
 
     fn assign(&self, starts: &Offsets) -> Result<(), Error> {
@@ -535,6 +688,16 @@ impl Scan {
         }
         Ok(offsets)
     }
+}
+
+fn recreated(topic: &str, id: &str, partitions: impl Iterator<Item = i32>) -> ScanError {
+    ScanError::Gap(Gap {
+        cause: GapCause::Recreated(topic.to_owned()),
+        cursor: Cursor {
+            offsets: partitions.map(|it| (it, 0)).collect_btree(),
+            topic_id: Some(id.to_owned()),
+        },
+    })
 }
 
 fn is_match(filters: &[Filter], codec: &Codec, record: &ConsumerRecord) -> bool {
