@@ -82,7 +82,8 @@ public class AvroOracle {
         Encoder encoder = EncoderFactory.get().jsonEncoder(schema, text);
         new GenericDatumWriter<>(schema).write(value, encoder);
         encoder.flush();
-        return text.toString(StandardCharsets.UTF_8);
+        // The encoder writes nothing for a record without fields.
+        return text.size() == 0 ? "{}" : text.toString(StandardCharsets.UTF_8);
     }
 
     static Object generate(Schema schema, int depth) {
