@@ -7,7 +7,7 @@
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{
-    Conn, Dir, DirEntry, Endpoint, Fault, Kind, Mode, Name, TlsFailure, Transport,
+    Conn, Dir, DirEntry, Endpoint, Fault, Kind, Mode, Name, TlsFailure, Transport, WallMs,
 };
 
 /// Identifies a call until it completes.
@@ -131,6 +131,13 @@ pub enum FileCall {
         /// the folio at `len` from the page cache, because the kernel would zero its rest in place.
         evict: bool,
     },
+    /// Sets the file's modification time.
+    Futimens {
+        /// The file to change.
+        file: Fd,
+        /// The new time.
+        modified: WallMs,
+    },
     /// Loads a range of a file into the page cache.
     Warm {
         /// The file to load from.
@@ -203,6 +210,7 @@ impl FileCall {
             | FileCall::Fdatasync { file }
             | FileCall::Fallocate { file, .. }
             | FileCall::Ftruncate { file, .. }
+            | FileCall::Futimens { file, .. }
             | FileCall::Warm { file, .. }
             | FileCall::CloseFile { file } => Some(*file),
             _ => None,

@@ -88,6 +88,7 @@ impl Disk {
             | DiskOp::Sync(file)
             | DiskOp::SyncAside(file)
             | DiskOp::Truncate { file, .. }
+            | DiskOp::SetModified { file, .. }
             | DiskOp::Close(file) => *file,
             _ => {
                 if matches!(what, DiskOp::SyncDir(_)) && sync_lane != Lane::Flush {
@@ -112,6 +113,7 @@ impl Disk {
             }
             DiskOp::SyncAside(_) => open.sync(op, Lane::Bulk),
             DiskOp::Truncate { len, .. } => open.truncate(op, len),
+            DiskOp::SetModified { to, .. } => open.set_modified(op, to),
             DiskOp::Read { at, len, .. } | DiskOp::ReadUncached { at, len, .. } => {
                 let uncached = matches!(what, DiskOp::ReadUncached { .. });
                 let (waiting, call) = open.read(op, at, len, uncached);
@@ -343,7 +345,7 @@ impl Disk {
                 let again = match done {
                     CallDone::Written { bufs, result } => file.wrote(bufs, result, out),
                     done => {
-                        file.truncated(plain(done), out);
+                        file.changed_metadata(plain(done), out);
                         None
                     }
                 };

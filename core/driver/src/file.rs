@@ -24,7 +24,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes};
-use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch, plant, shrink};
+use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch, WallMs, plant, shrink};
 use smallvec::SmallVec;
 
 use crate::call::{Errno, Fd, FileCall, Lane, Opened};
@@ -50,9 +50,14 @@ enum Change {
         seq: u64,
         len: u64,
     },
+    SetModified {
+        op: Op,
+        seq: u64,
+        to: WallMs,
+    },
 }
 
-/// The outstanding write or truncation.
+/// The outstanding change.
 #[derive(Clone, Debug)]
 enum Flight {
     None,
@@ -66,6 +71,10 @@ enum Flight {
         op: Op,
         seq: u64,
         len: u64,
+    },
+    SetModified {
+        op: Op,
+        seq: u64,
     },
 }
 
@@ -277,6 +286,11 @@ impl OpenFile {
         self.changes.push_back(Change::Truncate { op, seq, len });
     }
 
+    pub(crate) fn set_modified(&mut self, op: Op, to: WallMs) {
+        let seq = self.number();
+        self.changes.push_back(Change::SetModified { op, seq, to });
+    }
+
     pub(crate) fn allocate(&mut self, op: Op, to: u64) {
         let seq = self.number();
         self.allocations.push_back(Allocation { op, seq, to });
@@ -446,6 +460,12 @@ impl OpenFile {
                 let call = FileCall::Ftruncate { file, len, evict };
                 (Waiting::Change { slot }, lane, call)
             }
+            Change::SetModified { op, seq, to } => {
+                self.flight = Flight::SetModified { op, seq };
+                let file = self.fd();
+                let call = FileCall::Futimens { file, modified: to };
+                (Waiting::Change { slot }, Lane::Inline, call)
+            }
             Change::Write {
                 op,
                 seq,
@@ -574,12 +594,24 @@ impl OpenFile {
         Some(FileCall::Pwritev { file, at, bufs })
     }
 
-    /// Handles the completion of a truncation. An interrupted one is queued again.
-    pub(crate) fn truncated(&mut self, result: Result<(), Errno>, out: &mut VecDeque<Outcome>) {
-        let Flight::Truncate { op, seq, len } = self.flight else {
-            panic!("ordered writes: no truncation is in flight");
+    /// Handles the completion of a change other than a write. An interrupted truncation is queued
+    /// again.
+    pub(crate) fn changed_metadata(
+        &mut self,
+        result: Result<(), Errno>,
+        out: &mut VecDeque<Outcome>,
+    ) {
+        let (op, seq, len) = match std::mem::replace(&mut self.flight, Flight::None) {
+            Flight::Truncate { op, seq, len } => (op, seq, len),
+            Flight::SetModified { op, seq } => {
+                // Only a file's owner may set its times, and a group may have been given the volume.
+                self.ended(seq);
+                return out.push_back(Outcome::Done(op, Ok(DiskOutput::Done)));
+            }
+            Flight::None | Flight::Write { .. } => {
+                panic!("ordered writes: no change of metadata is in flight")
+            }
         };
-        self.flight = Flight::None;
         let result = match result {
             Err(Errno::Interrupted) => {
                 return self.changes.push_front(Change::Truncate { op, seq, len });

@@ -43,6 +43,7 @@ impl Journal {
             DiskOp::Write { file, .. }
             | DiskOp::Allocate { file, .. }
             | DiskOp::Truncate { file, .. }
+            | DiskOp::SetModified { file, .. }
             | DiskOp::Sync(file)
             | DiskOp::SyncAside(file)
             | DiskOp::Close(file) => return self.take_for_file(now, op, *file, what, fx),

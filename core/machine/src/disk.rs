@@ -7,7 +7,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-use crate::{Dir, File};
+use crate::{Dir, File, WallMs};
 
 /// A file or directory name: one path component, at most 255 bytes, neither `.` nor `..`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -99,6 +99,9 @@ pub enum DiskOp {
     SyncAside(File),
     /// Sets the length of the file to `len`.
     Truncate { file: File, len: u64 },
+    /// Sets the file's modification time, in order with its writes and truncations. It succeeds
+    /// without an effect if the file system does not allow that.
+    SetModified { file: File, to: WallMs },
     /// Releases the handle. Ranges that are queued for sending stay readable.
     Close(File),
     /// Renames a file or directory, replacing `to` if it exists. Open handles stay valid.
@@ -142,6 +145,8 @@ pub struct DirEntry {
     pub kind: Kind,
     /// The length in bytes of a regular file; 0 for other types.
     pub len: u64,
+    /// The modification time of a regular file.
+    pub modified: Option<WallMs>,
 }
 
 /// The result of a successful disk operation.
@@ -152,8 +157,8 @@ pub enum DiskOutput {
         /// The length of the file in bytes.
         len: u64,
     },
-    /// The result of `Allocate`, `Write`, `Sync`, `SyncAside`, `Truncate`, `Close`, `Rename`,
-    /// `Remove`, `MakeDir` and `SyncDir`.
+    /// The result of `Allocate`, `Write`, `Sync`, `SyncAside`, `Truncate`, `SetModified`, `Close`,
+    /// `Rename`, `Remove`, `MakeDir` and `SyncDir`.
     Done,
     /// The result of `Read` and `ReadUncached`.
     Read(Bytes),

@@ -86,6 +86,8 @@ pub struct Status {
     pub is_dir: bool,
     /// A file's length in bytes.
     pub len: u64,
+    /// A file's modification time in Unix milliseconds, unless the disk had no clock then.
+    pub modified_ms: Option<i64>,
 }
 
 /// The options for opening a file.
@@ -113,6 +115,7 @@ struct FileNode {
     content: Arc<Content>,
     opens: u32,
     sent: SentRanges,
+    modified_ms: Option<i64>,
 }
 
 /// An in-memory disk.
@@ -127,6 +130,7 @@ pub struct Media {
     files: BTreeMap<Node, FileNode>,
     names: Names,
     changed_sent_bytes: Option<(Node, Range<u64>)>,
+    clock_ms: Option<i64>,
 }
 
 impl Media {
@@ -140,6 +144,7 @@ impl Media {
             files: BTreeMap::new(),
             names: Names::default(),
             changed_sent_bytes: None,
+            clock_ms: None,
         }
     }
 
@@ -149,6 +154,18 @@ impl Media {
             keeps_old: false,
             ..Media::new(capacity)
         }
+    }
+
+    /// Sets the modification time of the following changes, in Unix milliseconds.
+    pub fn set_clock(&mut self, ms: i64) {
+        self.clock_ms = Some(ms);
+    }
+
+    /// Sets a file's modification time, in Unix milliseconds.
+    pub fn set_modified(&mut self, node: Node, ms: i64) -> Result<(), MediaError> {
+        let file = self.files.get_mut(&node).ok_or(MediaError::NotFound)?;
+        file.modified_ms = Some(ms);
+        Ok(())
     }
 
     /// Opens a file. It must be closed as often as it was opened.
@@ -515,6 +532,7 @@ impl Media {
                 content: Arc::default(),
                 opens: 0,
                 sent: SentRanges::default(),
+                modified_ms: self.clock_ms,
             },
         );
         self.names_changed();
@@ -559,6 +577,7 @@ impl Media {
         if wanted > before && wanted - before > self.capacity - self.used {
             return Err(MediaError::NoSpace);
         }
+        file.modified_ms = self.clock_ms;
         let content = Arc::make_mut(&mut file.content);
         make(content);
         if !self.keeps_old {
@@ -570,12 +589,13 @@ impl Media {
 
     fn status_of(&self, node: Node) -> Result<Status, MediaError> {
         let is_dir = self.names.is_dir(node);
-        let len = if is_dir {
-            0
-        } else {
-            self.file(node)?.content.len()
-        };
-        Ok(Status { node, is_dir, len })
+        let file = (!is_dir).then(|| self.file(node)).transpose()?;
+        Ok(Status {
+            node,
+            is_dir,
+            len: file.map_or(0, |it| it.content.len()),
+            modified_ms: file.and_then(|it| it.modified_ms),
+        })
     }
 
     /// Cleans up after a directory change. On a volatile disk, the change is durable immediately.

@@ -11,6 +11,15 @@ pub(crate) struct Clock {
     origin: Instant,
 }
 
+/// Reads the wall clock through libc, so that tests can shift it for a process (libfaketime,
+/// jepsen/clock.c).
+pub(crate) fn wall() -> WallMs {
+    match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
+        Ok(after) => WallMs(after.as_millis() as i64),
+        Err(before) => WallMs(-(before.duration().as_millis() as i64)),
+    }
+}
+
 impl Clock {
     pub(crate) fn start() -> Clock {
         Clock {
@@ -20,15 +29,9 @@ impl Clock {
 
     pub(crate) fn now(&self) -> Now {
         let since = self.origin.elapsed();
-        // This goes through libc, so tests can shift a process's wall clock (libfaketime,
-        // jepsen/clock.c).
-        let wall = match SystemTime::now().duration_since(SystemTime::UNIX_EPOCH) {
-            Ok(after) => after.as_millis() as i64,
-            Err(before) => -(before.duration().as_millis() as i64),
-        };
         // Add one nanosecond, so that no turn happens at `Time::ZERO`.
         let mono = Time::ZERO.after(since).after(Duration::from_nanos(1));
-        Now::new(mono, WallMs(wall))
+        Now::new(mono, wall())
     }
 
     /// Advances monotonic time to `at`, unless it is already later.

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_driver::{CallDone, CallId, Errno, Fd, FileCall, Lane, Opened, Path};
-use ottla_machine::{Dir, DirEntry, Kind, Mode, Name};
+use ottla_machine::{Dir, DirEntry, Kind, Mode, Name, WallMs};
 use ottla_media::{Media, MediaError, Node, Opening, Status};
 
+use crate::clock;
 use crate::files::{Files, Finished, Range, Threads};
 use crate::notifier::{Notifier, locked};
 
@@ -67,6 +68,7 @@ impl MemoryFiles {
 
     fn perform(&mut self, call: FileCall) -> CallDone {
         let mut media = self.memory.media();
+        media.set_clock(clock::wall().0);
         let mut disk = MemoryDisk {
             media: &mut media,
             roots: &self.roots,
@@ -189,6 +191,9 @@ impl MemoryDisk<'_> {
                     .and_then(|node| self.media.truncate(node, len).map_err(errno));
                 CallDone::Plain(truncated)
             }
+            FileCall::Futimens { file, modified } => {
+                plain(self.media.set_modified(self.node(file), modified.0))
+            }
             FileCall::Warm { .. } => CallDone::Plain(Ok(())),
             FileCall::CloseFile { file } => {
                 if let Some(held) = self.slots.get_mut(file.0 as usize).and_then(Option::take) {
@@ -264,6 +269,7 @@ impl MemoryDisk<'_> {
             name: Name::new(&name).expect("the disk contains only valid names"),
             kind: kind(status),
             len: status.len,
+            modified: status.modified_ms.map(WallMs),
         });
         Ok(entries.collect())
     }

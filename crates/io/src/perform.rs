@@ -8,7 +8,7 @@ use std::thread;
 use bytes::Bytes;
 use ottla_driver::limits::SLICES;
 use ottla_driver::{CallDone, Errno, Fd, FileCall, Opened, Path};
-use ottla_machine::{DirEntry, Kind, Mode, Name};
+use ottla_machine::{DirEntry, Kind, Mode, Name, WallMs};
 use rustix::buffer::spare_capacity;
 use rustix::fs::{self, AtFlags, FileType, OFlags};
 use rustix::io::Errno as Os;
@@ -138,6 +138,7 @@ fn perform_on(call: FileCall, file: &OwnedFd, root: &LogDir) -> CallDone {
         FileCall::Fallocate { .. } if !root.is_whole() => plain(Err(Os::NOSPC)),
         FileCall::Fallocate { at, len, .. } => plain(system::allocate(file, at, len)),
         FileCall::Ftruncate { len, evict, .. } => plain(truncate(file, len, evict, root)),
+        FileCall::Futimens { modified, .. } => plain(set_modified(file, modified)),
         FileCall::Warm { at, len, .. } => plain(warm(file, at, len)),
         other => panic!("{other:?} does not operate on an open file"),
     }
@@ -262,6 +263,7 @@ fn list(
             name: Name::new(&name).map_err(|_| Os::INVAL)?,
             kind: kind(file_type),
             len: 0,
+            modified: None,
         };
         if matches!(
             file_type,
@@ -270,16 +272,38 @@ fn list(
             // A broken link, or an entry that has been removed since, keeps its original type.
             if let Ok(stat) = fs::statat(&dir, &*name, AtFlags::empty()) {
                 entry.kind = kind(FileType::from_raw_mode(stat.st_mode));
-                entry.len = if entry.kind == Kind::File {
-                    length(&stat)
-                } else {
-                    0
-                };
+                if entry.kind == Kind::File {
+                    entry.len = length(&stat);
+                    entry.modified = Some(modified(&stat));
+                }
             }
         }
         entries.push(entry);
     }
     Ok(entries)
+}
+
+#[allow(
+    clippy::unnecessary_cast,
+    reason = "the types of the fields depend on the platform"
+)]
+fn modified(stat: &fs::Stat) -> WallMs {
+    let ms = (stat.st_mtime as i64).saturating_mul(1_000);
+    WallMs(ms.saturating_add(stat.st_mtime_nsec as i64 / 1_000_000))
+}
+
+fn set_modified(file: &OwnedFd, WallMs(ms): WallMs) -> Result<(), Os> {
+    let times = fs::Timestamps {
+        last_access: fs::Timespec {
+            tv_sec: 0,
+            tv_nsec: fs::UTIME_OMIT,
+        },
+        last_modification: fs::Timespec {
+            tv_sec: ms.div_euclid(1_000),
+            tv_nsec: (ms.rem_euclid(1_000) * 1_000_000) as _,
+        },
+    };
+    fs::futimens(file, &times)
 }
 
 fn space(root: &LogDir, path: &Path) -> Result<(u64, u64), Os> {

@@ -13,7 +13,7 @@ mod rig;
 
 use bytes::Bytes;
 use ottla_broker::Broker;
-use ottla_machine::{DirEntry, Effect, Endpoint, Event, Kind, Name, NodeId};
+use ottla_machine::{DirEntry, Effect, Endpoint, Event, Kind, Name, NodeId, WallMs};
 use ottla_media::{Media, MediaError, Node, Status};
 
 use crate::draw::Draw;
@@ -127,6 +127,7 @@ impl Outside<'_> {
             name: Name::new(&name).expect("names on the disk are valid"),
             kind: kind(status),
             len: status.len,
+            modified: status.modified_ms.map(WallMs),
         };
         Ok(listed.into_iter().map(entry).collect())
     }

@@ -1,7 +1,7 @@
 //! Checks of the guarantees in CONTRACT.md for files and directories.
 
 use bytes::Bytes;
-use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode, Rng};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Fault, File, Mode, Rng, WallMs};
 
 use crate::operations::{
     DONE, bytes, list, make_dir, open, opened, read, remove, rename, sync, write,
@@ -22,6 +22,7 @@ pub const DISK_CHECKS: &[Check] = &[
         large_removal,
     ),
     ("listings are in byte order and can be resumed", listings),
+    ("a modification time can be set", modification_times),
     ("concurrent operations match a model", model),
 ];
 
@@ -309,6 +310,32 @@ fn listings(disk: &mut dyn Disk) -> Vec<DiskResult> {
     assert_eq!(all[5].len, 5);
     let part = |range: std::ops::Range<usize>| Ok(DiskOutput::Listed(all[range].to_vec()));
     assert_eq!(results[1..3], [part(0..3), part(3..5)]);
+    results.into_iter().map(without_times).collect()
+}
+
+/// Removes the modification times, which differ between two runs.
+fn without_times(mut result: DiskResult) -> DiskResult {
+    if let Ok(DiskOutput::Listed(entries)) = &mut result {
+        entries.iter_mut().for_each(|it| it.modified = None);
+    }
+    result
+}
+
+fn modification_times(disk: &mut dyn Disk) -> Vec<DiskResult> {
+    let (file, to) = (File(1), WallMs(1_600_000_000_123));
+    disk.run(open(1, ROOT, "a", Mode::Create))
+        .expect("the open succeeds");
+    let mut results = disk.all(vec![
+        write(1, 0, b"0123456789"),
+        DiskOp::Truncate { file, len: 5 },
+        DiskOp::SetModified { file, to },
+        sync(1),
+    ]);
+    results.push(disk.run(list(ROOT, None, 10)));
+    let Ok(DiskOutput::Listed(entries)) = &results[4] else {
+        panic!("expected a listing");
+    };
+    assert_eq!((entries[0].len, entries[0].modified), (5, Some(to)));
     results
 }
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::{Dir, DirEntry, DiskOp, DiskOutput, Fault, File, Kind, Mode, Name, Rng};
+use ottla_machine::{
+    Dir, DirEntry, DiskOp, DiskOutput, Fault, File, Kind, Mode, Name, Rng, WallMs,
+};
 use ottla_media::{Covered, Failed, Media, MediaError, Node, Opening};
 
 use crate::fates::{fates, torn};
@@ -198,6 +200,9 @@ impl Disk {
                 Ok(DiskOutput::Read(read.map_err(fault)?))
             }
             DiskOp::Truncate { file, len } => done(self.media.truncate(self.node(file), len)),
+            DiskOp::SetModified { file, to } => {
+                done(self.media.set_modified(self.node(file), to.0))
+            }
             DiskOp::Close(file) => {
                 let node = self.node(file);
                 self.files.remove(&file);
@@ -323,6 +328,7 @@ impl Disk {
             name: Name::new(&name).expect("the name is valid"),
             kind: if status.is_dir { Kind::Dir } else { Kind::File },
             len: status.len,
+            modified: status.modified_ms.map(WallMs),
         };
         listed.into_iter().map(entry).collect()
     }
@@ -416,6 +422,7 @@ fn changes(op: &DiskOp) -> bool {
         DiskOp::Open { mode, .. } => matches!(mode, Mode::Create | Mode::Fresh),
         DiskOp::Read { .. }
         | DiskOp::ReadUncached { .. }
+        | DiskOp::SetModified { .. }
         | DiskOp::Close(_)
         | DiskOp::List { .. }
         | DiskOp::Space(_) => false,
@@ -433,6 +440,7 @@ pub fn file_of(op: &DiskOp) -> Option<File> {
         | DiskOp::Sync(file)
         | DiskOp::SyncAside(file)
         | DiskOp::Truncate { file, .. }
+        | DiskOp::SetModified { file, .. }
         | DiskOp::Close(file) => Some(*file),
         _ => None,
     }

@@ -339,6 +339,7 @@ fn kind_of(word: &str) -> Kind {
 fn entry_of(word: &str) -> DirEntry {
     let (name, rest) = word.split_once(':').expect("a kind");
     DirEntry {
+        modified: None,
         name: Name::new(name).expect("a name"),
         kind: kind_of(rest),
         len: rest.parse().unwrap_or(0),
@@ -431,6 +432,7 @@ fn file_call_text(call: &FileCall) -> String {
             let evict = if *evict { " evict" } else { "" };
             format!("ftruncate p{} {len}{evict}", file.0)
         }
+        FileCall::Futimens { file, modified } => format!("futimens p{} {}", file.0, modified.0),
         FileCall::Warm { file, at, len } => format!("warm p{} @{at} {len}", file.0),
         FileCall::CloseFile { file } => format!("close p{}", file.0),
         FileCall::Renameat { from, to } => {

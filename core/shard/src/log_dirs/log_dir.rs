@@ -633,6 +633,7 @@ mod tests {
 
     fn dir(name: &str) -> EntryKind {
         entry_kind(&DirEntry {
+            modified: None,
             name: Name::new(name).expect("a name"),
             kind: Kind::Dir,
             len: 0,
@@ -657,6 +658,7 @@ mod tests {
             assert_eq!(dir(unknown), EntryKind::Unknown, "{unknown}");
         }
         let file = DirEntry {
+            modified: None,
             name: Name::new("t-0").expect("a name"),
             kind: Kind::File,
             len: 3,

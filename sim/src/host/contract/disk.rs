@@ -44,6 +44,7 @@ fn file_of(what: &DiskOp) -> Option<File> {
         | DiskOp::Sync(file)
         | DiskOp::SyncAside(file)
         | DiskOp::Truncate { file, .. }
+        | DiskOp::SetModified { file, .. }
         | DiskOp::Close(file) => Some(*file),
         _ => None,
     }
@@ -106,7 +107,7 @@ impl Disk {
                 open.may_change(*at, *at + length(bytes));
             }
             match &task.what {
-                DiskOp::Write { .. } | DiskOp::Truncate { .. } => {
+                DiskOp::Write { .. } | DiskOp::Truncate { .. } | DiskOp::SetModified { .. } => {
                     let (may, number) = open.change_begins(begins);
                     begins = may;
                     task.change = Some(number);
@@ -162,7 +163,7 @@ impl Disk {
             return;
         };
         match task.what {
-            DiskOp::Write { .. } | DiskOp::Truncate { .. } => {
+            DiskOp::Write { .. } | DiskOp::Truncate { .. } | DiskOp::SetModified { .. } => {
                 self.files.at(slot).change_took_effect();
             }
             DiskOp::Allocate { .. } => self.files.at(slot).allocation_took_effect(),
@@ -235,7 +236,7 @@ impl Files {
         }
         let may_be_busy = !matches!(
             task.what,
-            DiskOp::Sync(_) | DiskOp::SyncAside(_) | DiskOp::Close(_)
+            DiskOp::Sync(_) | DiskOp::SyncAside(_) | DiskOp::SetModified { .. } | DiskOp::Close(_)
         );
         let busy = may_be_busy && place.fails(Chance::Busy, &open.path, outside);
         match &task.what {
@@ -283,6 +284,10 @@ impl Files {
                 Ok(covered) => Stage::Ends(Ending::Sync(covered)),
                 Err(error) => ends_with(Err(fault(error))),
             },
+            DiskOp::SetModified { to, .. } => {
+                (outside.media.set_modified(node, to.0)).expect("the file is open");
+                done()
+            }
             DiskOp::Close(_) => done(),
             _ => unreachable!("not a file operation"),
         }

@@ -132,6 +132,12 @@ impl Files {
             FileCall::Ftruncate { file, len, evict } => {
                 CallDone::Plain(self.truncate(file, len, evict, place, outside))
             }
+            FileCall::Futimens { file, modified } => {
+                let open = self.places[file.0 as usize].as_ref();
+                let node = open.expect("the file is open").node;
+                (outside.media.set_modified(node, modified.0)).expect("the file is open");
+                CallDone::Plain(Ok(()))
+            }
             FileCall::Warm { .. } => CallDone::Plain(Ok(())),
             FileCall::CloseFile { file } => {
                 let open = self.places.get_mut(file.0 as usize).and_then(Option::take);
