@@ -48,8 +48,8 @@ pub struct RemoteSegment {
     pub index_size: u32,
     /// The largest timestamp of its records, or -1.
     pub max_timestamp: i64,
-    /// The wall-clock time of the upload, which is the age of records without timestamps.
-    pub uploaded_ms: i64,
+    /// When its uploader stored the last record. Releases up to 0.4.0 wrote the time of the upload.
+    pub arrival_ms: i64,
 }
 
 impl RemoteSegment {
@@ -67,12 +67,10 @@ impl RemoteSegment {
         Some((LeaderEpoch(epoch.parse().ok()?), id))
     }
 
-    /// Whether `retention.ms` has passed. A negative value means no limit.
+    /// Whether `retention.ms` has passed since both the arrival and the timestamps of its records. A
+    /// negative value means no limit.
     pub fn is_expired(&self, now: Now, retention_ms: i64) -> bool {
-        let newest = match self.max_timestamp {
-            ..0 => self.uploaded_ms,
-            timestamp => timestamp,
-        };
+        let newest = self.max_timestamp.max(self.arrival_ms);
         0 <= retention_ms && retention_ms < now.age_ms(newest)
     }
 
@@ -84,7 +82,7 @@ impl RemoteSegment {
         out.put(self.size.to_be_bytes());
         out.put(self.index_size.to_be_bytes());
         out.put(self.max_timestamp.to_be_bytes());
-        out.put(self.uploaded_ms.to_be_bytes());
+        out.put(self.arrival_ms.to_be_bytes());
     }
 
     fn decode(from: &mut Decoder<'_>) -> Result<RemoteSegment, BadObject> {
@@ -96,7 +94,7 @@ impl RemoteSegment {
             size: u64::from_be_bytes(from.take()?),
             index_size: from.u32()?,
             max_timestamp: from.i64()?,
-            uploaded_ms: from.i64()?,
+            arrival_ms: from.i64()?,
         };
         let is_valid = segment.base < segment.end && segment.size <= u64::from(u32::MAX);
         require(is_valid, "a segment's offsets or size are invalid")?;
@@ -191,7 +189,7 @@ impl Manifest {
             .config(RESTORE_TIME)
             .and_then(|it| it.parse().ok());
         let own = (self.segments.iter()).filter(|it| self.origin_of(it).is_none());
-        recorded.unwrap_or_else(|| own.map(|it| it.uploaded_ms).fold(self.written_ms, i64::min))
+        recorded.unwrap_or_else(|| own.map(|it| it.arrival_ms).fold(self.written_ms, i64::min))
     }
 
     /// Whether the topic was deleted.

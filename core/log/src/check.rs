@@ -103,10 +103,6 @@ impl Log {
             self.ops.any(is_removal),
             "{name}: retention waits for a removal exactly while one is in flight"
         );
-        assert!(
-            self.retention.age_check.is_none() || self.ops.any(|it| *it == PendingOp::AgeCheck),
-            "{name}: an age check has no read in flight"
-        );
         if let Some(remote) = self.tiered.start {
             assert!(
                 self.config.tiered && remote < self.start,

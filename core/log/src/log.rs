@@ -248,7 +248,6 @@ impl Log {
                     self.on_warming(at, result, fx, out);
                 }
             }
-            Some(PendingOp::AgeCheck) => self.on_age_check(now, result, fx, out),
             Some(PendingOp::Dropped(base)) => self.on_dropped(base, result, fx, out),
             Some(PendingOp::DroppedSynced(base)) => self.on_dropped_synced(base, result, fx, out),
             Some(PendingOp::CleanerOpened(file)) => {
@@ -267,7 +266,7 @@ impl Log {
                     self.offline(fault, what, out);
                 }
             }
-            Some(waiting) => self.on_writer(waiting, result, fx, out),
+            Some(waiting) => self.on_writer(now, waiting, result, fx, out),
         }
     }
 

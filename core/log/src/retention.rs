@@ -8,8 +8,8 @@
 //!   object store has. It may lead later, and the other replicas would then adopt its start.
 //! - Limits outlast the store: the leader of a tiered log deletes a segment that is not uploaded
 //!   once it and all earlier records are beyond the limits of the whole log.
-//! - Verified age: a segment is deleted by age only if its newest timestamp was computed from its
-//!   batches or verified against the batch that has it, because the time index has no checksum.
+//! - Age from arrival: a segment is deleted by age only if both its arrival and its newest timestamp
+//!   are older than the limit. Neither an old timestamp nor a corrupt time index can shorten it.
 //! - Oldest first: a segment's file is removed only after the files of all earlier segments are
 //!   durably removed. Otherwise, recovery from an older recovery point would attribute the gap to
 //!   the crash and truncate the log there.
@@ -29,27 +29,18 @@
 //!   of the state before it.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 
 use ottla_machine::{
-    DiskOp, DiskOutput, Doubt, Emit, Fault, File, Level, Now, Offset, ProducerId, plant, shrink,
-    sometimes,
+    DiskOp, DiskOutput, Emit, Fault, Level, Now, Offset, ProducerId, plant, shrink, sometimes,
 };
-use ottla_record::{HEADER_LEN, Header};
 
 use crate::disk::file_names::name;
 use crate::disk::ops::PendingOp;
 use crate::limits::EXPIRE_PRODUCERS;
 use crate::rewrites::Purpose;
-use crate::segments::{Certainty, Newest, Segment, newest_timestamp};
+use crate::segments::{Certainty, Segment};
 use crate::{Log, LogEvent, LogPhase};
-
-/// A search for the batch that, according to the time index, has a segment's newest timestamp.
-#[derive(Clone, Debug)]
-pub(crate) struct AgeCheck {
-    pub(crate) base: i64,
-    newest: Newest,
-    position: u64,
-}
 
 /// The oldest segments of a log that are eligible for deletion.
 #[derive(Debug, Default)]
@@ -57,7 +48,7 @@ struct Expired {
     bases: Vec<i64>,
     /// The end offset of the last eligible segment.
     end: i64,
-    /// The next segment, if its eligibility depends on a timestamp that is unread or unverified.
+    /// The next segment, if its eligibility depends on timestamps that have not been read.
     age_unknown: Option<i64>,
     /// Whether another segment becomes eligible once a pending operation completes.
     waits: bool,
@@ -70,9 +61,6 @@ struct Expired {
 /// The state of a log's in-progress deletions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Retention {
-    pub(crate) age_check: Option<AgeCheck>,
-    /// The segment whose age must be checked once it is open.
-    pub(crate) age_check_once_open: Option<i64>,
     /// Dropped segments whose files still have to be removed, oldest first.
     pub(crate) dropped: VecDeque<i64>,
     /// Those of them that have aborted transactions.
@@ -96,10 +84,8 @@ impl Log {
         }
         self.retention.producers_expired_to = None;
         self.expire_producers(now);
-        if now.doubt != Doubt::Unverified {
-            for segment in self.segments.values_mut() {
-                segment.first_seen_ms.get_or_insert(now.timestamp());
-            }
+        for segment in self.segments.values_mut() {
+            segment.arrival.on_check(now);
         }
         let mut expired = self.expired_segments(now, fx);
         self.retention.waits = expired.waits;
@@ -125,7 +111,7 @@ impl Log {
         self.remove_dropped(fx);
         if let Some(base) = expired.age_unknown {
             self.retention.waits = true;
-            self.check_age(base, fx);
+            self.warm(Offset(base), fx);
         }
         // Notify the owner even if DeleteRecords had already moved the start, because files are
         // closed.
@@ -174,11 +160,11 @@ impl Log {
                 || above
                 || !(passed || too_big || self.is_too_old(segment, now));
             if kept {
-                let unknown = segment.certainty == Certainty::Unknown && !is_last;
-                expired.age_unknown = (self.applies_limits() && unknown).then_some(segment.base);
                 break;
             }
-            if !passed && !too_big && segment.certainty < Certainty::Proved {
+            // A corrupt segment may be unreadable for good, and the log must not grow without limit.
+            let is_unread = segment.certainty == Certainty::Unknown && segment.corrupt.is_empty();
+            if !passed && !too_big && is_unread {
                 expired.age_unknown = Some(segment.base);
                 break;
             }
@@ -191,12 +177,12 @@ impl Log {
                 expired.waits = true;
                 break;
             }
-            if !passed
-                && self.lacks_upload(segment)
-                && !self.skip_upload(segment, later_bytes, now, &mut expired)
-            {
-                expired.awaits_upload = true;
-                break;
+            if !passed && self.lacks_upload(segment) {
+                if !self.skips_upload(segment, later_bytes, now) {
+                    expired.awaits_upload = true;
+                    break;
+                }
+                expired.start = self.next_segment_base(Offset(segment.base));
             }
             let waits = self.waits_for_index(segment, fx) || self.waits_for_snapshot(segment, fx);
             if waits {
@@ -215,35 +201,22 @@ impl Log {
         self.offloads() && end.is_none_or(|end| self.tiered.uploaded < end)
     }
 
-    /// Moves the log start offset past a sealed segment that is not uploaded, if the limits of the
-    /// whole log allow that. Returns whether they do.
-    fn skip_upload(
-        &self,
-        segment: &Segment,
-        later_bytes: u64,
-        now: Now,
-        expired: &mut Expired,
-    ) -> bool {
-        if self.retention.follows {
-            return false;
-        }
+    /// Whether the limits of the whole log delete a sealed segment that is not uploaded. The remote
+    /// records before it were stored earlier, and go with it.
+    fn skips_upload(&self, segment: &Segment, later_bytes: u64, now: Now) -> bool {
         let limit = self.config.total_retention_bytes;
-        if !u64::try_from(limit).is_ok_and(|limit| limit <= later_bytes) {
-            let limit = self.config.total_retention_ms;
-            let is_old = |time: i64| 0 <= limit && limit < now.age_ms(time);
-            if 0 <= limit && segment.certainty < Certainty::Proved {
-                expired.age_unknown = Some(segment.base);
-                return false;
-            }
-            // Earlier records may have newer timestamps, but were stored before this segment.
-            let is_first = segment.base <= expired.start.unwrap_or(self.start_offset()).0;
-            let is_oldest = is_first || segment.first_seen_ms.is_some_and(is_old);
-            if !is_oldest || !newest_time(segment).is_some_and(is_old) {
-                return false;
-            }
-        }
-        expired.start = self.next_segment_base(Offset(segment.base));
-        true
+        let is_surplus = u64::try_from(limit).is_ok_and(|limit| limit <= later_bytes);
+        let limit = self.config.total_retention_ms;
+        let is_old = 0 <= limit && limit < now.age_ms(age_origin(segment, now));
+        !self.retention.follows && (is_surplus || is_old)
+    }
+
+    /// The latest time at which this replica may have stored a record of a range.
+    pub fn arrival_ms(&self, range: Range<Offset>, now: Now) -> i64 {
+        let earlier = self.segments.range(..range.end.0).rev().map(|(_, it)| it);
+        let overlapping = earlier.take_while(|it| range.start < it.end);
+        let arrivals = overlapping.map(|it| it.arrival.timestamp(now));
+        arrivals.max().unwrap_or(now.timestamp())
     }
 
     /// Checks one slice of the producers for expiration. `settle` continues until all are checked.
@@ -291,94 +264,6 @@ impl Log {
         self.writer.retention_rolls_at = Some(self.written);
     }
 
-    /// Starts verifying a segment's newest timestamp by finding the batch that has it.
-    pub(crate) fn check_age(&mut self, base: i64, fx: &mut impl Emit) {
-        // The batch may be unreadable for good, and the log must not grow without limit.
-        if let Some(segment) = self.segments.get_mut(&base)
-            && !segment.corrupt.is_empty()
-            && (segment.newest.is_some() || !segment.corrupt[0].is_readable())
-        {
-            segment.certainty = Certainty::Proved;
-            return;
-        }
-        let Some(segment) = self
-            .segments
-            .get(&base)
-            .filter(|_| self.retention.age_check.is_none())
-        else {
-            return;
-        };
-        match (&segment.opened, segment.newest) {
-            (Some(opened), Some(newest)) => {
-                let relative = u32::try_from(newest.offset - base).unwrap_or(0);
-                let position = u64::from(opened.index.floor(relative));
-                self.retention.age_check = Some(AgeCheck {
-                    base,
-                    newest,
-                    position,
-                });
-                self.look(opened.file, position, fx);
-            }
-            (None, _) => {
-                sometimes!(fx, "retention opened a segment to check its age");
-                self.retention.age_check_once_open = Some(base);
-                self.warm(Offset(base), fx);
-            }
-            (Some(_), None) => {}
-        }
-    }
-
-    fn look(&mut self, file: File, at: u64, fx: &mut impl Emit) {
-        let len = HEADER_LEN as u32;
-        let op = DiskOp::Read { file, at, len };
-        self.ops.issue(PendingOp::AgeCheck, op, fx);
-    }
-
-    /// Handles a batch header read by the age check. It is either the target batch, an earlier
-    /// batch, or evidence that the indexes are wrong.
-    pub(crate) fn on_age_check(
-        &mut self,
-        now: Now,
-        result: Result<DiskOutput, Fault>,
-        fx: &mut impl Emit,
-        out: &mut Vec<LogEvent>,
-    ) {
-        let Some(mut proof) = self.retention.age_check.take() else {
-            // The segment has been deleted.
-            return;
-        };
-        let header = match result {
-            Ok(DiskOutput::Read(bytes)) => Header::parse(&bytes).ok(),
-            Ok(_) => None,
-            Err(fault) => return self.on_unreadable(proof.base, fault, out),
-        };
-        let Some(segment) = self.segments.get_mut(&proof.base) else {
-            return;
-        };
-        match (header, segment.file()) {
-            (Some(header), Some(file)) if header.last_offset() < proof.newest.offset => {
-                proof.position += header.size() as u64;
-                let at = proof.position;
-                self.retention.age_check = Some(proof);
-                self.look(file, at, fx);
-            }
-            (Some(header), _)
-                if header.last_offset() == proof.newest.offset
-                    && newest_timestamp(&header) == proof.newest.timestamp =>
-            {
-                // Batches appended during the check have already updated the timestamp.
-                segment.certainty = Certainty::Proved;
-                self.retain(now, fx, out);
-            }
-            // Warming an open segment rebuilds its indexes.
-            (_, Some(_)) => {
-                sometimes!(fx, "a time index pointed to the wrong batch");
-                self.warm(Offset(proof.base), fx);
-            }
-            (_, None) => {}
-        }
-    }
-
     /// The number of bytes by which the log exceeds `retention.bytes`.
     fn surplus(&self) -> Option<u64> {
         let limit = u64::try_from(self.config.retention_bytes).ok()?;
@@ -389,17 +274,13 @@ impl Log {
     fn is_too_old(&self, segment: &Segment, now: Now) -> bool {
         let limit = self.config.retention_ms;
         plant!(self.switch, "segments-deleted-early" => let limit = if limit > 0 { limit / 4 } else { limit });
-        let mut newest = newest_time(segment);
-        if self.config.uploads
-            && let Some((_, next)) = self.segments.range(segment.base + 1..).next()
-            && let Some(sealed_by) = next.first_seen_ms
-        {
-            // One timestamp in the future must not keep all later segments on the disk.
-            newest = newest.map(|newest| newest.min(sealed_by));
-        }
-        self.applies_limits()
-            && limit >= 0
-            && newest.is_some_and(|newest| now.age_ms(newest) > limit)
+        let origin = match self.config.uploads {
+            // Local retention loses nothing, so a timestamp in the future need not fill the disk.
+            true => segment.arrival.timestamp(now),
+            false => age_origin(segment, now),
+        };
+        plant!(self.switch, "backfill-deleted-at-once" => let origin = segment.newest.map_or(origin, |it| it.timestamp));
+        self.applies_limits() && 0 <= limit && limit < now.age_ms(origin)
     }
 
     fn is_rebuilt(&self, base: i64, fx: &mut impl Emit) -> bool {
@@ -434,11 +315,6 @@ impl Log {
             "oldest first: segment {base} is dropped before an older one"
         );
         self.sealed.open.retain(|warm| *warm != base);
-        self.retention.age_check = self
-            .retention
-            .age_check
-            .take()
-            .filter(|proof| proof.base != base);
         if self.aborted.count(Offset(base), segment.end) > 0 {
             self.retention.with_aborts.insert(base);
         }
@@ -562,11 +438,9 @@ impl Log {
     }
 }
 
-/// The time from which a segment's age counts.
-fn newest_time(segment: &Segment) -> Option<i64> {
-    let newest = segment.newest.map(|newest| newest.timestamp);
-    match segment.lacks_times {
-        true => newest.max(segment.first_seen_ms),
-        false => newest.or(segment.first_seen_ms),
-    }
+/// The time from which a segment's age counts. A topic that accepts timestamps in the future keeps
+/// their records as long as Kafka does.
+fn age_origin(segment: &Segment, now: Now) -> i64 {
+    let newest = segment.newest.map_or(i64::MIN, |newest| newest.timestamp);
+    segment.arrival.timestamp(now).max(newest)
 }

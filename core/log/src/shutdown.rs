@@ -135,7 +135,6 @@ impl Log {
         for warming in self.sealed.loading.drain(..) {
             open.extend(warming.abandon(&mut self.ops, fx));
         }
-        self.retention.age_check = None;
         self.retention.dropped.clear();
         self.ops.wait_for(self.rewrites.abandon(fx));
         self.queue.batches = Default::default();
@@ -298,6 +297,7 @@ impl Log {
         {
             let len = active.size;
             ops.push(DiskOp::Truncate { file, len });
+            ops.extend(active.arrival.save(file));
         }
         if self.modified {
             ops.push(DiskOp::SyncDir(self.directory.dir));

@@ -51,7 +51,7 @@ pub use shrink::is_sparse;
 pub use store::{
     Bucket, ObjectStore, Precondition, StoreFault, StoreOp, StoreOutput, StoreResult, Version,
 };
-pub use time::{Doubt, Now, Time, WallMs};
+pub use time::{Doubt, Gap, Now, Time, WallMs};
 pub use timers::Timers;
 pub use tls::TlsFailure;
 

@@ -50,6 +50,25 @@ pub struct Now {
     pub wall: WallMs,
     /// How wrong `wall` may be. A driver has no doubt; a broker adds its own.
     pub doubt: Doubt,
+    /// The time that does not count as age yet. A driver leaves it empty.
+    pub gap: Gap,
+}
+
+/// A long time in which a node did not run, or by which its clock is ahead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Gap {
+    /// How much younger the earlier timestamps look, in milliseconds.
+    pub ms: i64,
+    /// When it ended. Later timestamps have their full age.
+    pub end: WallMs,
+}
+
+impl Gap {
+    /// No gap.
+    pub const NONE: Gap = Gap {
+        ms: 0,
+        end: WallMs(0),
+    };
 }
 
 /// The evidence against a reading of the wall clock.
@@ -81,6 +100,15 @@ impl Now {
             mono,
             wall,
             doubt: Doubt::None,
+            gap: Gap::NONE,
+        }
+    }
+
+    /// The time for timeouts and erasure deadlines, which no gap postpones.
+    pub const fn without_gap(self) -> Now {
+        Now {
+            gap: Gap::NONE,
+            ..self
         }
     }
 
@@ -95,7 +123,10 @@ impl Now {
     /// The least age that a timestamp may have, in milliseconds. It is negative if the timestamp
     /// may be in the future.
     pub fn age_ms(self, timestamp: i64) -> i64 {
-        let age_ms = self.wall.0.saturating_sub(timestamp);
+        let mut age_ms = self.wall.0.saturating_sub(timestamp);
+        if timestamp < self.gap.end.0 {
+            age_ms = age_ms.saturating_sub(self.gap.ms);
+        }
         match self.doubt {
             Doubt::Unverified => i64::MIN,
             Doubt::Ahead { by_ms, since } if timestamp < since.0 => age_ms.saturating_sub(by_ms),

@@ -1,8 +1,8 @@
 //! The retention that a query's output topic needs, so that it keeps each row for as long as the
 //! sources keep the records behind it.
 //!
-//! An output record has the event time of its row, and retention counts from that time. The
-//! broker's default would therefore delete the old rows of a backfill as soon as they are written.
+//! An output record has the event time of its row, and Kafka's retention counts from that time.
+//! Its default would therefore delete the old rows of a backfill as soon as they are written.
 
 use std::collections::BTreeMap;
 

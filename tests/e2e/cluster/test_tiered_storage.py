@@ -718,6 +718,20 @@ def test_the_only_replica_continues_after_the_store_if_its_directory_is_lost(sin
     assert consume(single.address) == [value(it) for it in range(20)]
 
 
+def test_a_backfill_outlives_its_upload_and_its_restore(own: Own, store: Path, tmp_path: Path) -> None:
+    settings = {**QUICK, "remote.log.storage.url": store.as_uri()}
+    old = own(settings=settings).start()
+    with old.connect() as raw:
+        raw.create("t", **{**TIERED, "retention.ms": "86400000"})
+        raw.produce("t", [Record(value=b"old", timestamp=now_ms() - 30 * 86_400_000)])
+    await_remote(old, 1)
+    old.stop()
+    new = own("second", settings=settings).start()
+    [row] = Cli(tmp_path, new.address).json("topic", "restore", "--from", store.as_uri())
+    assert (row["start_offset"], row["end_offset"]) == (0, 1)
+    assert consume(new.address) == [b"old"]
+
+
 def test_a_restore_keeps_the_retention_that_the_topic_has_inherited(own: Own, store: Path, tmp_path: Path) -> None:
     settings = {**QUICK, "remote.log.storage.url": store.as_uri()}
     old = own(settings={**settings, "log.retention.ms": str(60 * 86_400_000)}).start()

@@ -191,7 +191,7 @@ pub(super) fn fence<E: Emit>(turn: &mut Turn<'_, E>, id: &Arc<str>, transaction:
 /// The milliseconds until the transaction times out.
 pub(super) fn time_left(transaction: &Transaction, now: Now) -> i64 {
     let timeout_ms = i64::from(transaction.timeout_ms);
-    let age_ms = now.age_ms(transaction.started_ms);
+    let age_ms = now.without_gap().age_ms(transaction.started_ms);
     timeout_ms.saturating_sub(age_ms).clamp(0, timeout_ms)
 }
 

@@ -13,7 +13,7 @@ pub(crate) mod writer;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, WallMs, shrink};
+use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, Time, WallMs, shrink};
 use ottla_record::{Batch, Header, NO_TIMESTAMP, crc32c, stamp};
 
 use crate::append::validation::{needs_job, validate};
@@ -94,7 +94,11 @@ impl Tail {
         let max_age = config.segment_ms.saturating_sub(config.segment_jitter_ms);
         // The batches of a compacted log can be far apart in time. A follower or a standby receives
         // thousands at once, and would queue a segment and a producer snapshot for each.
-        let is_old = waited > max_age && log.segments.contains_key(&self.base);
+        let is_old = log.segments.get(&self.base).is_some_and(|segment| {
+            // Each append renews the segment's retention, even if the timestamps stand still.
+            let is_due = |since: Time| since.after_ms(max_age) < now.mono;
+            waited > max_age || segment.written_since.is_some_and(is_due)
+        });
         let filled = self.size > 0
             && (grown > config.segment_bytes
                 || grown > i32::MAX as u64

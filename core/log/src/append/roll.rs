@@ -16,7 +16,7 @@ use crate::disk::DirectoryState;
 use crate::disk::file_names::{PARTITION_METADATA, fixed, name};
 use crate::disk::ops::PendingOp;
 use crate::rewrites::Purpose;
-use crate::segments::Segment;
+use crate::segments::{Arrival, Segment};
 use crate::{Log, LogEvent, LogPhase};
 
 impl Log {
@@ -193,6 +193,7 @@ impl Log {
             return;
         };
         active.allocated = size;
+        let arrival = active.arrival;
         sometimes!(fx, "a segment was sealed");
         self.write_indexes(base);
         self.sealed.open.push_back(base);
@@ -200,6 +201,15 @@ impl Log {
             let op = DiskOp::Truncate { file, len: size };
             self.ops
                 .issue(PendingOp::Background("trimming a sealed segment"), op, fx);
+        }
+        self.save_arrival(arrival, file, fx);
+    }
+
+    /// Replaces the modification time that the system clock has given to a complete segment.
+    pub(crate) fn save_arrival(&mut self, arrival: Arrival, file: File, fx: &mut impl Emit) {
+        if let Some(op) = arrival.save(file) {
+            let purpose = PendingOp::Background("setting a segment's modification time");
+            self.ops.issue(purpose, op, fx);
         }
     }
 
@@ -225,11 +235,7 @@ impl Log {
             return;
         };
         let index = opened.index.to_bytes();
-        let times = match segment.lacks_times {
-            // An empty one is rebuilt. Retention would trust a partial one after a restart.
-            true => Vec::new(),
-            false => opened.times.to_bytes(),
-        };
+        let times = opened.times.to_bytes();
         let aborted = self.aborted.to_bytes(Offset(base), segment.end);
         self.rewrites
             .push(Purpose::Index(base), name(base, "index"), index);

@@ -23,7 +23,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Offset, shrink, sometimes,
+    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, WallMs, shrink, sometimes,
 };
 use smallvec::SmallVec;
 
@@ -33,6 +33,7 @@ use crate::limits::{
     FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, SHARED_BUFFER_BYTES, WRITE_BYTES,
 };
 use crate::read::tail_cache::{BatchKind, Cached, CachedBytes};
+use crate::segments::Arrival;
 use crate::{Dirty, Log, LogEvent, LogPhase};
 
 /// The operation that the writer is waiting for.
@@ -263,6 +264,7 @@ impl Log {
     /// Handles the completion of a write-path operation.
     pub(crate) fn on_writer(
         &mut self,
+        now: Now,
         waiting: PendingOp,
         result: Result<DiskOutput, Fault>,
         fx: &mut impl Emit,
@@ -277,7 +279,7 @@ impl Log {
             (PendingOp::Allocated { file, to, .. }, Err(Fault::Full)) => {
                 self.on_disk_full(file, to, fx, out);
             }
-            (PendingOp::Written, Ok(_)) => self.on_written(out),
+            (PendingOp::Written, Ok(_)) => self.on_written(now, out),
             (PendingOp::Written, Err(Fault::Full | Fault::Busy)) => {
                 self.undo_pending_writes(fx, out);
                 self.truncate_unwritten(fx);
@@ -394,7 +396,7 @@ impl Log {
         );
     }
 
-    fn on_written(&mut self, out: &mut Vec<LogEvent>) {
+    fn on_written(&mut self, now: Now, out: &mut Vec<LogEvent>) {
         let WriteStep::Writing(count) = self.writer.step else {
             return;
         };
@@ -407,6 +409,8 @@ impl Log {
             let active = active.into_mut();
             let position = active.size;
             active.add(&pending.header, interval);
+            active.arrival = Arrival::at(WallMs(now.timestamp()));
+            active.written_since.get_or_insert(now.mono);
             self.queue.written = pending.after;
             self.written = pending.after.offset;
             // A read of the cache can return file ranges, which nothing verifies.

@@ -12,7 +12,6 @@ use ottla_machine::{CollectBTree, Doubt, Emit, Now, Offset, plant, sometimes};
 use super::filter::{CleaningRules, Deletions, OpenTransactions, ProducersWithData};
 use super::offset_map::OffsetMap;
 use super::{ALL_DIRTY, CleanerStep, Compaction, REMOVE_ABANDONED, Tombstones};
-use crate::segments::Certainty;
 use crate::{Log, LogPhase};
 
 impl Log {
@@ -49,7 +48,7 @@ impl Log {
         let is_inherited = active.base < self.compaction.opened_end.0;
         let first = active.first_timestamp.filter(|it| is_inherited && 0 <= *it);
         let mut times = first.into_iter().chain(active.dirty_since_ms);
-        let is_overdue = times.any(|it| now.age_ms(it) > lag);
+        let is_overdue = times.any(|it| now.without_gap().age_ms(it) > lag);
         plant!(fx, "idle-segment-never-rolled" => let is_overdue = false);
         if is_overdue {
             sometimes!(fx, "a segment was rolled for its compaction lag");
@@ -59,16 +58,16 @@ impl Log {
     }
 
     /// Whether [`Log::remove_tombstones`] is due.
-    pub fn has_expired_tombstones(&mut self, now: Now, fx: &mut impl Emit) -> bool {
+    pub fn has_expired_tombstones(&self, now: Now) -> bool {
         let is_due = match self.compaction.tombstones {
             // Finding out takes a pass over the log, which is worthwhile only for a deadline.
             Tombstones::Unknown => self.config.max_compaction_lag_ms < i64::MAX,
             Tombstones::Absent => false,
-            Tombstones::DueAt(at) => 0 <= now.age_ms(at),
+            Tombstones::DueAt(at) => 0 <= now.without_gap().age_ms(at),
         };
         let cleaned = self.compaction.cleaned.0;
         let has_range = self.segments.range(..cleaned).next().is_some();
-        is_due && has_range && Some(cleaned) <= self.cleanable_end(now, fx)
+        is_due && has_range && Some(cleaned) <= self.cleanable_end(now)
     }
 
     /// Whether the last compaction came from [`Log::remove_tombstones`], and has completed.
@@ -79,7 +78,7 @@ impl Log {
     /// The dirty ratio in millionths, or `None` if it does not exceed `min.cleanable.dirty.ratio`.
     /// Returns one million if a dirty record is older than `max.compaction.lag.ms`.
     pub fn cleanable(&mut self, now: Now, fx: &mut impl Emit) -> Option<u32> {
-        let (from, upto) = self.dirty_range(now, fx)?;
+        let (from, upto) = self.dirty_range(now)?;
         let (mut clean, mut dirty) = (0u64, 0u64);
         let (mut oldest, mut before) = (i64::MAX, i64::MIN);
         for segment in self.segments.range(..upto).map(|(_, segment)| segment) {
@@ -97,7 +96,7 @@ impl Log {
         let ratio = dirty.saturating_mul(ALL_DIRTY.into());
         let ratio = ratio.checked_div(clean + dirty)?;
         let ratio = u32::try_from(ratio).unwrap_or(ALL_DIRTY);
-        if now.age_ms(oldest) > self.config.max_compaction_lag_ms {
+        if now.without_gap().age_ms(oldest) > self.config.max_compaction_lag_ms {
             sometimes!(fx, "a log was compacted for its age", if ratio <= self.config.min_cleanable_dirty_ratio);
             return Some(ALL_DIRTY);
         }
@@ -105,8 +104,8 @@ impl Log {
     }
 
     /// The range of dirty offsets that may be compacted.
-    fn dirty_range(&mut self, now: Now, fx: &mut impl Emit) -> Option<(i64, i64)> {
-        let upto = self.cleanable_end(now, fx)?;
+    fn dirty_range(&self, now: Now) -> Option<(i64, i64)> {
+        let upto = self.cleanable_end(now)?;
         let from = self.compaction.cleaned.0.max(*self.segments.keys().next()?);
         (from < upto).then_some((from, upto))
     }
@@ -123,7 +122,7 @@ impl Log {
     }
 
     /// The offset below which the log may be compacted now.
-    fn cleanable_end(&mut self, now: Now, fx: &mut impl Emit) -> Option<i64> {
+    fn cleanable_end(&self, now: Now) -> Option<i64> {
         if !self.can_start_compaction() {
             return None;
         }
@@ -132,23 +131,17 @@ impl Log {
         let bound = bound.min(self.high_watermark).min(self.recovery_point());
         let active = self.active().map(|active| active.base)?;
         let lag = self.config.min_compaction_lag_ms;
-        let (mut upto, mut unknown) = (i64::MIN, None);
-        for (base, segment) in self.segments.range(..active) {
-            let newest = segment.newest.map_or(i64::MIN, |newest| newest.timestamp);
-            // One timestamp in the future must not stop compaction until then.
-            let newest = newest.min(segment.first_seen_ms.unwrap_or(newest));
-            let young = lag > 0 && now.age_ms(newest) < lag;
-            if segment.end > bound || young {
-                break;
-            }
-            if lag > 0 && segment.certainty < Certainty::Matched {
-                unknown = Some(*base);
+        let now = match self.config.max_compaction_lag_ms {
+            i64::MAX => now,
+            _ => now.without_gap(),
+        };
+        let mut upto = i64::MIN;
+        for (_, segment) in self.segments.range(..active) {
+            let is_young = lag > 0 && now.age_ms(segment.arrival.timestamp(now)) < lag;
+            if segment.end > bound || is_young {
                 break;
             }
             upto = segment.end.0;
-        }
-        if let Some(base) = unknown {
-            self.warm(Offset(base), fx);
         }
         Some(upto)
     }
@@ -158,7 +151,7 @@ impl Log {
     /// if there is nothing to compact.
     pub fn clean(&mut self, now: Now, map_bytes: usize, deletions: Deletions, fx: &mut impl Emit) {
         self.compaction.removed_tombstones = false;
-        let Some((from, upto)) = self.dirty_range(now, fx) else {
+        let Some((from, upto)) = self.dirty_range(now) else {
             self.compaction.ended = true;
             return;
         };
@@ -175,7 +168,7 @@ impl Log {
     /// the dirty range, each pass would leave new tombstones that cause another one.
     pub fn remove_tombstones(&mut self, now: Now, fx: &mut impl Emit) {
         self.compaction.removed_tombstones = false;
-        if !self.has_expired_tombstones(now, fx) {
+        if !self.has_expired_tombstones(now) {
             self.compaction.ended = true;
             return;
         }
@@ -197,7 +190,7 @@ impl Log {
         let epochs = self.epochs.known().entries().iter();
         let later_epochs = epochs.filter(|(epoch, _)| epoch.0 > 0);
         let rules = CleaningRules {
-            now,
+            now: now.without_gap(),
             delete_retention_ms: self.config.delete_retention_ms,
             max_message_bytes: self.config.max_message_bytes,
             deletions,

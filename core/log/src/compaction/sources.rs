@@ -13,7 +13,7 @@ use crate::disk::file_names::name;
 use crate::disk::ops::PendingOp;
 use crate::limits::{CLEAN_BYTES, CLEANER_SYNC_BYTES};
 use crate::rewrites::Purpose;
-use crate::segments::Segment;
+use crate::segments::{Arrival, Segment};
 use crate::{Log, LogJob, LogProduct};
 
 impl Compaction {
@@ -89,9 +89,15 @@ impl Compaction {
         sometimes!(fx, "a compaction merged several segments", if bases.len() > 1);
         let file = log.new_file();
         self.step = CleanerStep::Creating;
+        let mut made = Segment::empty(first, file);
+        let sources = bases.iter().map(|base| &log.segments[base]);
+        let arrivals = sources.filter(|it| it.size > 0).map(|it| it.arrival);
+        made.arrival = arrivals
+            .reduce(Arrival::latest)
+            .expect("the group has batches");
         self.group = Some(Group {
             bases,
-            made: Segment::empty(first, file),
+            made,
             file,
             changed: false,
             synced_bytes: 0,
@@ -166,6 +172,8 @@ impl Compaction {
     pub(super) fn on_group_read(&mut self, log: &mut Log, fx: &mut impl Emit) {
         let alone = |group: &mut Group| !group.changed && group.bases.len() == 1;
         let Some(group) = self.group.take_if(alone) else {
+            let group = self.group.as_ref().expect("a filtered source has a group");
+            log.save_arrival(group.made.arrival, group.file, fx);
             return self.take_step(log, CleanerStep::Syncing, fx);
         };
         sometimes!(fx, "a compaction left a segment unchanged");

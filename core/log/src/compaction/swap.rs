@@ -140,11 +140,6 @@ impl Compaction {
                 continue;
             };
             log.sealed.open.retain(|warm| warm != old);
-            log.retention.age_check = log
-                .retention
-                .age_check
-                .take()
-                .filter(|proof| proof.base != *old);
             log.aborted.forget(Offset(*old), segment.end);
             log.cache.forget(segment.end);
             if let Some(opened) = segment.opened {

@@ -37,8 +37,6 @@ pub(crate) enum PendingOp {
     WrittenAgain,
     /// A step of warming the segment with this base offset.
     Warming(i64),
-    /// Reading a batch header to verify the newest timestamp of an expired segment.
-    AgeCheck,
     /// Removing the file of the oldest dropped segment.
     Dropped(i64),
     /// Syncing that removal, so that the file cannot reappear after newer ones are removed.

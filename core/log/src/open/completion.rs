@@ -37,6 +37,7 @@ impl Opening {
                 let len = active.size;
                 sometimes!(fx, "recovery truncated the active segment");
                 ops.push(DiskOp::Truncate { file, len });
+                ops.extend(active.arrival.save(file));
             }
         }
         ops.extend(self.validated_files().map(DiskOp::Sync));

@@ -30,7 +30,8 @@ mod unreadable;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_machine::{
-    DirEntry, DiskOp, DiskOutput, Emit, Fault, File, Kind, LeaderEpoch, Name, Offset, sometimes,
+    DirEntry, DiskOp, DiskOutput, Emit, Fault, File, Kind, LeaderEpoch, Name, Offset, WallMs,
+    sometimes,
 };
 
 use crate::disk::DirectoryState;
@@ -122,6 +123,8 @@ pub(crate) struct Opening {
     pub(crate) stage: OpeningStage,
     /// The files in the directory and their lengths.
     pub(crate) found: BTreeMap<FileName, u64>,
+    /// The modification times of the segments, by base offset.
+    modified: BTreeMap<i64, WallMs>,
     /// The real lengths of the segments in `found` that are too short, or `None` if missing.
     lost: BTreeMap<i64, Option<u64>>,
     /// The base offsets of the segments that the scan has excluded.
@@ -199,6 +202,7 @@ impl Opening {
             start,
             stage: OpeningStage::Directory,
             found: BTreeMap::new(),
+            modified: BTreeMap::new(),
             lost: BTreeMap::new(),
             removed: Vec::new(),
             repaired: Vec::new(),
@@ -471,6 +475,12 @@ impl Opening {
                     FileName::Unknown => {}
                     file => {
                         self.found.insert(file, entry.len);
+                        if let FileName::Segment(base) | FileName::SwappedSegment(base) = file
+                            && let Some(modified) = entry.modified
+                        {
+                            let latest = self.modified.entry(base).or_insert(modified);
+                            *latest = modified.max(*latest);
+                        }
                     }
                 }
             }

@@ -15,7 +15,7 @@ use crate::limits::{FILE_BYTES_PER_OFFSET, PLAUSIBLE_FILE_BYTES};
 use crate::open::later_snapshot::LaterSnapshot;
 use crate::open::{Opening, OpeningStage};
 use crate::producer_state::Producers;
-use crate::segments::{Certainty, Newest, Segment};
+use crate::segments::{Arrival, Certainty, Newest, Segment};
 
 impl Opening {
     /// Decides which segments to validate, now that all are known, and starts loading the small
@@ -64,6 +64,12 @@ impl Opening {
             }
         }
         self.record_lost_segments();
+        for (base, segment) in &mut self.log.segments {
+            // A missing segment was stored before the next one.
+            if let Some((_, modified)) = self.modified.range(*base..).next() {
+                segment.arrival = Arrival::at(*modified);
+            }
+        }
         self.replay_from_marker();
         self.rebuild_lost_aborts(fx);
         self.snapshots = match self.start {

@@ -62,8 +62,8 @@ impl Log {
         for (segment, here) in newest {
             let located = locate_in(blocks, segment, here.offset)?;
             let fits = |it: &Located| newest_timestamp(&it.header) == here.timestamp;
-            let proved = segment.certainty == Certainty::Proved || segment.end == self.written;
-            if !proved && !located.as_ref().is_some_and(fits) {
+            let is_exact = segment.certainty == Certainty::Scanned || segment.end == self.written;
+            if !is_exact && !located.as_ref().is_some_and(fits) {
                 // No batch has the timestamp in this sealed segment's time index, so rebuild it.
                 return Err(Absent::Cold(Offset(segment.base)));
             }

@@ -157,7 +157,6 @@ impl Log {
         self.cache.forget(offsets.end);
         self.on_filled(offsets);
         self.sealed.open.retain(|open| *open != base);
-        self.retention.age_check.take_if(|it| it.base == base);
         self.compaction.uncleanable = false;
         self.scrub.replacements += 1;
     }

@@ -7,13 +7,16 @@
 //! - Index interval: a batch gets an index entry if more than the index interval has been appended
 //!   since the last entry. The first batch gets no entry.
 
+mod arrival;
 pub(crate) mod scan;
 pub(crate) mod warming;
 
 use std::ops::Range;
 
-use ottla_machine::{File, Offset};
+use ottla_machine::{File, Offset, Time};
 use ottla_record::{Header, TimestampType};
+
+pub(crate) use arrival::Arrival;
 
 use crate::indexes::OffsetIndex;
 use crate::indexes::TimeIndex;
@@ -43,9 +46,8 @@ pub(crate) enum Certainty {
     Indexed,
     /// The time index is known to reach the last indexed batch.
     Matched,
-    /// It was computed from the batches or verified against its batch. Only this level allows
-    /// deletion by age.
-    Proved,
+    /// It was computed from the batches.
+    Scanned,
 }
 
 /// The newest timestamp of a stored batch, according to its header. The result is never older than
@@ -70,12 +72,9 @@ pub(crate) struct Segment {
     /// `None` if the segment has no timestamps or they have not been read.
     pub(crate) newest: Option<Newest>,
     pub(crate) certainty: Certainty,
-    /// Whether the last rebuild of the indexes has stopped at corruption, so that the newest
-    /// timestamp may be too old.
-    pub(crate) lacks_times: bool,
-    /// The time at which retention first saw the segment at its current size. It determines the age
-    /// of a segment without timestamps.
-    pub(crate) first_seen_ms: Option<i64>,
+    pub(crate) arrival: Arrival,
+    /// When this process first wrote a batch to the segment.
+    pub(crate) written_since: Option<Time>,
     /// The time at which the cleaner first saw a record in the segment. It bounds the wait of
     /// records whose timestamps are in the future.
     pub(crate) dirty_since_ms: Option<i64>,
@@ -101,8 +100,8 @@ impl Segment {
             size,
             newest: None,
             certainty: Certainty::Unknown,
-            lacks_times: false,
-            first_seen_ms: None,
+            arrival: Arrival::UNKNOWN,
+            written_since: None,
             dirty_since_ms: None,
             first_timestamp: None,
             since: 0,
@@ -137,7 +136,7 @@ impl Segment {
         self.size = 0;
         self.unverified = 0;
         self.newest = None;
-        self.certainty = Certainty::Proved;
+        self.certainty = Certainty::Scanned;
         self.first_timestamp = None;
         self.since = 0;
         self.corrupt.clear();
@@ -187,7 +186,6 @@ impl Segment {
         }
         self.since += len;
         self.size += len;
-        self.first_seen_ms = None;
         self.end = Offset(header.next_offset());
     }
 

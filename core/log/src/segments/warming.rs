@@ -372,7 +372,6 @@ impl Log {
         segment.push_time();
         if segment.size < scan.end() {
             self.suspect(Offset(warming.base));
-            segment.lacks_times = true;
             keep_later_entries(&warming.opened.index, &mut segment, scan.end());
         }
         warming.stage = WarmingStage::Last;
@@ -415,10 +414,9 @@ impl Log {
             let whole = segment.size == end;
             if whole || sealed {
                 segment.newest = rebuilt.newest;
-                segment.lacks_times = rebuilt.lacks_times;
             }
             if whole {
-                segment.certainty = Certainty::Proved;
+                segment.certainty = Certainty::Scanned;
             }
         }
         if sealed {
@@ -444,30 +442,14 @@ impl Log {
         }
         self.cool(fx);
         out.push(LogEvent::Warm(Offset(base)));
-        if self
-            .retention
-            .age_check_once_open
-            .take_if(|proving| *proving == base)
-            .is_some()
-        {
-            self.check_age(base, fx);
-        }
     }
 
     /// Closes the sealed segments that have been open longest, if too many are open. Segments that
-    /// still need a sync, or whose indexes are being checked or rebuilt, do not count.
+    /// still need a sync, or whose indexes are being rebuilt, do not count.
     pub(crate) fn cool(&mut self, fx: &mut impl Emit) {
         let flushed = self.flushed;
         let segments = &self.segments;
-        let proof = self.retention.age_check.as_ref().map(|proof| proof.base);
-        let busy = |base: &i64| {
-            proof == Some(*base)
-                || self
-                    .sealed
-                    .loading
-                    .iter()
-                    .any(|warming| warming.base() == *base)
-        };
+        let busy = |base: &i64| (self.sealed.loading.iter()).any(|warming| warming.base() == *base);
         let durable =
             |base: &i64| segments.get(base).is_none_or(|s| s.end <= flushed) && !busy(base);
         let durable = self.sealed.open.iter().copied().filter(durable);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_log::{LogConfig, Start};
-use ottla_machine::{Doubt, Now, Offset, WallMs};
+use ottla_machine::{Doubt, Gap, Now, Offset, WallMs};
 use ottla_record::{Builder, BuilderSettings};
 
 use crate::harness::{World, now_at, plain};
@@ -57,9 +57,12 @@ fn retry_with_old_timestamps_is_a_duplicate() {
     let reopenings: [fn(World, &LogConfig) -> World; 3] =
         [|world, _| world, |world, _| world.restarted(), crashed];
     // Retention deletes the second kind of batch.
-    for (age, start) in [(2 * DAY, 0), (30 * DAY, 2)] {
+    for (age, retention_ms, start) in [(2 * DAY, 7 * DAY, 0), (30 * DAY, 0, 2)] {
         for reopen in reopenings {
-            let config = LogConfig::default();
+            let config = LogConfig {
+                retention_ms,
+                ..LogConfig::default()
+            };
             let batches = [batch(0, TODAY - age), batch(1, TODAY - age)];
             let mut world = written(&config, batches.clone());
             retain(&mut world, now_at(TODAY + 1));
@@ -107,6 +110,128 @@ fn clock_in_doubt_deletes_nothing() {
     }
 }
 
+/// The log start offset after retention checks at this time.
+fn start_at(world: &mut World, ms: i64) -> i64 {
+    world.log.set_high_watermark(world.log.written());
+    retain(world, now_at(ms));
+    world.log.start_offset().0
+}
+
+#[test]
+fn backfill_stays_for_the_retention_after_its_arrival() {
+    let reopenings: [fn(World, &LogConfig) -> World; 3] =
+        [|world, _| world, |world, _| world.restarted(), crashed];
+    let config = LogConfig::default();
+    for reopen in reopenings {
+        for timestamp in [-1, 0, TODAY - 8 * DAY, TODAY] {
+            let mut world = written(&config, [plain(1, 100, timestamp)]);
+            assert_eq!(start_at(&mut world, TODAY + DAY), 0);
+            // Neither the roll nor the shutdown renews the age, although both trim a file.
+            world.log.request_roll();
+            world.run();
+            world.append(plain(1, 100, timestamp), 0).expect("appended");
+            world.run();
+            assert_eq!(start_at(&mut world, TODAY + 6 * DAY), 0);
+            let mut world = reopen(world, &config);
+            assert_eq!(start_at(&mut world, TODAY + 7 * DAY), 0);
+            assert_eq!(start_at(&mut world, TODAY + 7 * DAY + 1), 1);
+            assert_eq!(start_at(&mut world, TODAY + 8 * DAY + 1), 2);
+        }
+    }
+}
+
+#[test]
+fn compaction_keeps_the_arrival_of_the_newest_merged_segment() {
+    for restarts in [false, true] {
+        let config = LogConfig {
+            compact: true,
+            min_cleanable_dirty_ratio: 0,
+            ..LogConfig::default()
+        };
+        let mut world = written(&config, []);
+        for sequence in 0..2 {
+            world.now = now_at(TODAY + i64::from(sequence) * DAY);
+            world.append(batch(sequence, 0), 0).expect("appended");
+            world.run();
+            world.log.request_roll();
+            world.run();
+        }
+        assert_eq!(start_at(&mut world, TODAY + 5 * DAY), 0);
+        assert_eq!(crate::compaction::clean(&mut world, 1 << 20), 2);
+        if restarts {
+            world = world.restarted();
+        }
+        assert_eq!(start_at(&mut world, TODAY + 8 * DAY), 0);
+        assert_eq!(start_at(&mut world, TODAY + 8 * DAY + 1), 2);
+    }
+}
+
+#[test]
+fn min_compaction_lag_counts_from_the_arrival() {
+    let config = LogConfig {
+        compact: true,
+        min_compaction_lag_ms: DAY,
+        ..LogConfig::default()
+    };
+    let mut world = written(&config, [batch(0, 0), batch(1, 0)]);
+    world.log.request_roll();
+    world.run();
+    for (age, is_cleanable) in [(DAY - 1, false), (DAY, true)] {
+        let ratio = world.log.cleanable(now_at(TODAY + age), &mut world.fx);
+        assert_eq!(ratio.is_some(), is_cleanable);
+    }
+}
+
+#[test]
+fn timestamp_in_the_future_keeps_its_segment() {
+    let config = LogConfig {
+        timestamp_after_max_ms: i64::MAX,
+        ..LogConfig::default()
+    };
+    let mut world = written(&config, [plain(1, 100, TODAY + 30 * DAY)]);
+    assert_eq!(start_at(&mut world, TODAY + 37 * DAY), 0);
+    assert_eq!(start_at(&mut world, TODAY + 37 * DAY + 1), 1);
+}
+
+#[test]
+fn arrival_by_a_clock_that_was_ahead_counts_from_the_first_check() {
+    let mut world = written(&LogConfig::default(), [plain(1, 100, 0)]).restarted();
+    assert_eq!(start_at(&mut world, DAY), 0);
+    assert_eq!(start_at(&mut world, 8 * DAY), 0);
+    assert_eq!(start_at(&mut world, 8 * DAY + 1), 1);
+}
+
+#[test]
+fn timestamps_that_stand_still_do_not_keep_one_segment_forever() {
+    let mut world = written(&LogConfig::default(), []);
+    for day in 0..20 {
+        start_at(&mut world, TODAY + day * DAY);
+        world.append(plain(1, 100, 0), 0).expect("appended");
+        world.run();
+    }
+    assert_eq!(world.log.start_offset(), Offset(8));
+}
+
+#[test]
+fn gap_holds_back_retention_but_no_erasure_deadline() {
+    let config = LogConfig {
+        compact: true,
+        max_compaction_lag_ms: DAY,
+        ..LogConfig::default()
+    };
+    let mut world = written(&config, [batch(0, TODAY), batch(1, TODAY)]).restarted();
+    world.log.set_high_watermark(Offset(2));
+    let mut now = now_at(TODAY + 8 * DAY);
+    now.gap = Gap {
+        ms: 8 * DAY,
+        end: now.wall,
+    };
+    retain(&mut world, now);
+    assert_eq!(world.log.start_offset(), Offset(0));
+    assert_eq!(world.log.producers(), 1);
+    assert!(world.log.roll_if_overdue(now, &mut world.fx));
+}
+
 #[test]
 fn follower_deletes_only_below_its_leaders_start_or_what_is_uploaded() {
     for uploads in [false, true] {
@@ -147,16 +272,17 @@ fn tiered(total: (i64, i64), local: (i64, i64), timestamps: &[i64]) -> World {
 #[test]
 fn leader_applies_the_total_limits_to_segments_that_are_not_uploaded() {
     let two = 2 * plain(1, 100, 0).len() as i64;
-    let timestamps = [TODAY - 3 * DAY, TODAY, TODAY - 3 * DAY, TODAY, TODAY];
+    let timestamps = [TODAY - 3 * DAY, TODAY + 1, TODAY - 3 * DAY, TODAY, TODAY];
     for (total, follows, start) in [
         ((-1, -1), false, 0),
         ((-1, two), false, 3),
+        ((2 * DAY, -1), false, 0),
         ((DAY, -1), false, 1),
         ((DAY, two), true, 0),
     ] {
         let mut world = tiered(total, (total.0, 0), &timestamps);
         world.log.set_follows(follows);
-        retain(&mut world, now_at(TODAY));
+        retain(&mut world, now_at(TODAY + DAY + 1));
         assert_eq!(world.log.start_offset(), Offset(start), "{total:?}");
         assert_eq!(world.log.segment_base(Offset(start - 1)), None);
         assert!(!world.log.has_remote());

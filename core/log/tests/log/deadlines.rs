@@ -82,9 +82,9 @@ fn tombstone_of_an_idle_log_expires_even_after_a_restart() {
             world.log.set_cleaned(cleaned);
         }
         assert_eq!(offsets_after(&mut world, HOUR - 1), [1]);
-        assert!(!world.log.has_expired_tombstones(world.now, &mut world.fx));
+        assert!(!world.log.has_expired_tombstones(world.now));
         assert_eq!(offsets_after(&mut world, 1), [0; 0]);
         world.now = now_at(world.now.wall.0 + 10 * HOUR);
-        assert!(!world.log.has_expired_tombstones(world.now, &mut world.fx));
+        assert!(!world.log.has_expired_tombstones(world.now));
     }
 }

@@ -214,6 +214,7 @@ impl World {
 
     /// Runs until an operation completes. Returns `false` if none is outstanding.
     pub fn perform(&mut self) -> bool {
+        self.disk.media.set_clock(self.now.wall.0);
         for (op, what) in self.fx.ops.drain(..) {
             if let DiskOp::Write { file, at, bytes } = &what {
                 let len = bytes.iter().map(Bytes::len).sum();

@@ -515,7 +515,7 @@ fn manifest_restores_the_leader_epochs_in_a_hole() {
         size: 0,
         index_size: 0,
         max_timestamp: 0,
-        uploaded_ms: 0,
+        arrival_ms: 0,
     };
     world.log.cover_holes(&Manifest {
         epochs: epochs.to_vec(),

@@ -10,7 +10,7 @@ const CLEAN: Start = Start::Clean {
     end: Offset(0),
 };
 
-/// Ten committed batches of one record, three per segment, with timestamps one second apart.
+/// Ten committed batches of one record, three per segment, stored one second apart.
 fn filled(config: LogConfig) -> World {
     filled_with(10, config)
 }
@@ -21,12 +21,14 @@ fn filled_with(count: i64, config: LogConfig) -> World {
         ..config
     };
     let mut world = World::new(config);
+    let now = world.now;
     for i in 0..count {
-        world
-            .append(plain(1, 100, 990_000 + i * 1000), 0)
-            .expect("appended");
+        world.now = now_at(990_000 + i * 1000);
+        let batch = plain(1, 100, world.now.wall.0);
+        world.append(batch, 0).expect("appended");
+        world.run();
     }
-    world.run();
+    world.now = now;
     let end = world.log.written();
     world.log.set_high_watermark(end);
     world
@@ -83,8 +85,6 @@ fn segment_is_deleted_when_all_its_records_expire() {
     );
 }
 
-/// Kafka uses the file's modification time. Ottla uses the time it first saw the segment at its
-/// size.
 #[test]
 fn records_without_timestamps_use_the_segment_age() {
     for restarts in [false, true] {
@@ -105,9 +105,8 @@ fn records_without_timestamps_use_the_segment_age() {
         if restarts {
             world = world.restarted();
             world.log.set_high_watermark(Offset(2));
-            retained(&mut world);
         }
-        world.now = now_at(world.now.wall.0 + 5_001);
+        world.now = now_at(1_010_001);
         // The segment may have to be read and rolled first.
         (0..4).for_each(|_| retained(&mut world));
         assert_eq!(world.log.start_offset(), Offset(2), "{restarts}");
@@ -343,6 +342,7 @@ fn time_index_that_stops_at_a_corrupt_batch_deletes_nothing_early() {
         let mut disk = world.disk.killed();
         let mut bytes = disk.bytes(path).expect("there").to_vec();
         bytes[magic] ^= 4;
+        disk.media.set_clock(992_000);
         put(&mut disk, path, &bytes);
         if !is_repaired {
             drop_file(&mut disk, "t-0/00000000000000000000.timeindex");

@@ -154,7 +154,7 @@ impl LogCleaner<'_> {
         let log = self.cleanable_log(slot)?;
         let rolls = log.roll_if_overdue(now, fx);
         let ratio = log.cleanable(now, fx);
-        let has_expired = log.has_expired_tombstones(now, fx);
+        let has_expired = log.has_expired_tombstones(now);
         if rolls {
             self.partitions.mark_dirty(slot);
         }

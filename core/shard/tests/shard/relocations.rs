@@ -429,3 +429,21 @@ fn empty_replica_that_is_deleted_during_its_move_leaves_no_directory() {
         }
     }
 }
+
+#[test]
+fn move_keeps_the_modification_times_that_retention_counts_from() {
+    let mut world = World::over(Media::new(1 << 30), cluster(), setting(1)).up();
+    let stored_ms = world.now.wall.0;
+    world.produce(1, 0, -1, "before");
+    world.run();
+    world.pass(10_000);
+    move_to_the_other_directory(&mut world);
+    assert!(world.stop());
+    let paths = world.disk.media.paths();
+    let is_moved = |path: &str| path.starts_with(SECOND_PATH) && path.contains("/t-0/");
+    let segments = paths
+        .iter()
+        .filter(|(path, _)| is_moved(path) && path.ends_with(".log"));
+    let times = Vec::from_iter(segments.map(|(_, status)| status.modified_ms));
+    assert_eq!(times, [Some(stored_ms)]);
+}

@@ -410,6 +410,7 @@ impl World {
 
     /// Performs one pending event. Returns `false` if there is none.
     pub fn happen(&mut self) -> bool {
+        self.disk.media.set_clock(self.now.wall.0);
         let drawn = if self.setting.seed > 1 {
             let possible = self.possible();
             let drawn = self.rng.below(possible.len().max(1) as u64) as usize;

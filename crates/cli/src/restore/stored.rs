@@ -252,7 +252,7 @@ pub(super) mod testing {
             size: 1,
             index_size: 1,
             max_timestamp: 0,
-            uploaded_ms: 0,
+            arrival_ms: 0,
         };
         manifest.push(segment, &[(LeaderEpoch(0), Offset(0))]);
         Stored {

@@ -220,7 +220,7 @@ fn copy(mut record: Record<'_>, fields: &mut Fields) {
         ]);
     } else {
         let mut line = Vec::new();
-        // As in the form, the new record gets the current time. Retention could delete an old one.
+        // As in the form, the new record gets the current time.
         record.timestamp = -1;
         write_json(&record, &mut line);
         fields.add([("json", "on"), ("lines", &String::from_utf8_lossy(&line))]);

@@ -41,8 +41,8 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
         => "With tiered storage, deletes the oldest uploaded segments from a disk that has more \
             than this of the partition. -2 means `retention.bytes`.";
     "local.retention.ms" Long "-2" [-2..] Medium dynamic
-        => "With tiered storage, deletes uploaded segments from the disk when their newest \
-            record is older than this. -2 means `retention.ms`.";
+        => "With tiered storage, deletes uploaded segments from the disk when it has stored \
+            their newest record for this long. -2 means `retention.ms`.";
     "max.compaction.lag.ms" Long "9223372036854775807" [1..] Medium dynamic
         => "The longest time a record waits before it becomes due for compaction, even if its \
             partition is idle.";
@@ -61,7 +61,7 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
     "min.cleanable.dirty.ratio" Double "0.5" [0.0 to 1.0] Medium dynamic
         => "Compaction starts when this fraction of a log has not been compacted yet.";
     "min.compaction.lag.ms" Long "0" [0..] Medium dynamic
-        => "Compaction skips records that are younger than this.";
+        => "Compaction skips records that the broker has stored for less than this.";
     "min.insync.replicas" Int "1" [1..] Medium dynamic
         => "Writes with `acks=all` are rejected while a partition has fewer in-sync replicas than \
             this, or than its replication factor if that is lower.";
@@ -94,7 +94,8 @@ pub(super) const KEYS: &[Definition] = keys! { Topic
     "retention.bytes" Long "-1" any Medium dynamic
         => "Deletes the oldest segments of a partition that exceeds this size. -1 means no limit.";
     "retention.ms" Long "604800000" [-1..] Medium dynamic
-        => "Deletes segments whose newest record is older than this. -1 means no limit.";
+        => "Deletes segments whose records have all been stored for this long, and whose \
+            timestamps are that old too. -1 means no limit.";
     "segment.bytes" Int "1073741824" [1048576..] Medium dynamic
         => "Rolls a new segment when the active one reaches this size.";
     "segment.index.bytes" Int "10485760" [4..] Medium dynamic

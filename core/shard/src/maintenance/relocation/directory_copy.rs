@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ottla_machine::{
-    Dir, DirEntry, DiskOp, DiskOutput, Fault, File, Kind, Mode, Name, Names, Offset,
+    Dir, DirEntry, DiskOp, DiskOutput, Fault, File, Kind, Mode, Name, Names, Offset, WallMs,
 };
 
 use crate::limits;
@@ -38,6 +38,8 @@ struct FileCopy {
     len: u64,
     from: File,
     to: File,
+    /// The source's modification time, from which retention counts.
+    modified: Option<WallMs>,
 }
 
 #[derive(Clone, Debug)]
@@ -48,6 +50,7 @@ enum CopyStep {
     OpeningTo(FileCopy),
     Reading(FileCopy),
     Writing(FileCopy),
+    Dating(FileCopy),
     Syncing(FileCopy),
     ClosingFrom(FileCopy),
     ClosingTo(FileCopy),
@@ -65,7 +68,8 @@ pub(crate) struct DirectoryCopy {
     /// The bytes copied of each file.
     copied: BTreeMap<Name, u64>,
     entries: Vec<DirEntry>,
-    left: VecDeque<(Name, u64, u64)>,
+    /// The remaining files of this pass, each with the position at which it resumes.
+    left: VecDeque<(DirEntry, u64)>,
     step: CopyStep,
     /// Whether the source log is closed.
     closed: bool,
@@ -111,6 +115,7 @@ impl DirectoryCopy {
             CopyStep::OpeningTo(part) => vec![part.from],
             CopyStep::Reading(part)
             | CopyStep::Writing(part)
+            | CopyStep::Dating(part)
             | CopyStep::Syncing(part)
             | CopyStep::ClosingFrom(part) => vec![part.from, part.to],
             CopyStep::ClosingTo(part) => vec![part.to],
@@ -175,7 +180,7 @@ impl DirectoryCopy {
                 self.write(part, bytes)
             }
             // The file has become shorter.
-            (CopyStep::Reading(part), _) => self.sync(part),
+            (CopyStep::Reading(part) | CopyStep::Dating(part), _) => self.sync(part),
             (CopyStep::Writing(part), _) => self.read(part),
             (CopyStep::Syncing(part), _) => {
                 self.copied.insert(part.name.clone(), part.at);
@@ -227,17 +232,24 @@ impl DirectoryCopy {
             let passes = present == Some(len) || !(self.closed || grows || settled);
             if !passes && !name.ends_with(".deleted") {
                 let from = present.filter(|_| grows).unwrap_or(0);
-                self.left.push_back((entry.name.clone(), from, len));
+                self.left.push_back((
+                    DirEntry {
+                        len,
+                        ..entry.clone()
+                    },
+                    from,
+                ));
             }
         }
     }
 
     fn next_file(&mut self, names: &mut Names) -> CopyProgress {
-        if let Some((name, at, len)) = self.left.pop_front() {
+        if let Some((entry, at)) = self.left.pop_front() {
             let part = FileCopy {
-                name,
+                name: entry.name,
                 at,
-                len,
+                len: entry.len,
+                modified: entry.modified,
                 from: names.file(),
                 to: names.file(),
             };
@@ -296,7 +308,7 @@ impl DirectoryCopy {
     fn read(&mut self, part: FileCopy) -> DiskOp {
         let left = part.len.saturating_sub(part.at);
         if left == 0 {
-            return self.sync(part);
+            return self.date(part);
         }
         let read = DiskOp::Read {
             file: part.from,
@@ -305,6 +317,15 @@ impl DirectoryCopy {
         };
         self.step = CopyStep::Reading(part);
         read
+    }
+
+    fn date(&mut self, part: FileCopy) -> DiskOp {
+        let Some(to) = part.modified else {
+            return self.sync(part);
+        };
+        let file = part.to;
+        self.step = CopyStep::Dating(part);
+        DiskOp::SetModified { file, to }
     }
 
     fn sync(&mut self, part: FileCopy) -> DiskOp {
@@ -338,6 +359,7 @@ mod tests {
             name: Name::new(name).unwrap(),
             kind: Kind::File,
             len: 10,
+            modified: None,
         };
         let (mut removed, mut op) = (Vec::new(), copy.next_pass(closed));
         loop {

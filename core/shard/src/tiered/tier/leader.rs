@@ -227,7 +227,7 @@ impl Tier {
             size: 0,
             index_size: 0,
             max_timestamp: -1,
-            uploaded_ms: v.now.timestamp(),
+            arrival_ms: v.log().arrival_ms(base..target, v.now),
         };
         let aborted = v.log().aborted_ranges(base..stable);
         let expiration_ms = v.partition.settings.log.producer_id_expiration_ms;
