@@ -122,6 +122,17 @@ tests:
           - {labels: '{instance="a"}', value: 1}
           - {labels: '{instance="b"}', value: 1}
 
+  - name: a hold after a long gap is a warning
+    interval: 1m
+    input_series:
+      - {series: 'ottla_deletions_held{job="ottla", instance="a"}', values: '1x30'}
+      - {series: 'ottla_deletions_held{job="ottla", instance="b"}', values: '0x30'}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (instance) (ALERTS{alertstate="firing", alertname="OttlaDeletionsHeld"})
+        exp_samples:
+          - {labels: '{instance="a"}', value: 1}
+
   - name: corruption is reported for an hour, and for as long as it needs an operator
     interval: 1m
     input_series:

@@ -48,6 +48,13 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong, or no other node confirms it."
           description: Retention may be delayed. The node's log has the difference. Check the time synchronization.
+      - alert: OttlaDeletionsHeld
+        expr: ottla_deletions_held == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was down for more than a day, or its clock is that far ahead."
+          description: Within a day, retention deletes what has expired meanwhile. Check the clock, or raise retention.ms.
       - alert: OttlaBrokerFenced
         expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount and on (job, instance) ottla_quorum_connected == 1) > 0
         for: 5m

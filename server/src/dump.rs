@@ -94,7 +94,10 @@ impl FileType {
             }
             FileName::Orphan | FileName::Unknown => match name {
                 "quorum-state" => FileType::QuorumState,
-                "meta.properties" | ".kafka_cleanshutdown" | ".ottla_kept_epoch" => FileType::Text,
+                "meta.properties"
+                | ".kafka_cleanshutdown"
+                | ".ottla_kept_epoch"
+                | ".ottla_last_run" => FileType::Text,
                 "bootstrap.checkpoint" => FileType::MetadataSnapshot,
                 _ if SnapshotId::parse(name).is_some() => FileType::MetadataSnapshot,
                 _ if name.ends_with("-offset-checkpoint") => FileType::Offsets,

@@ -90,6 +90,8 @@ pub const HELP: &[(&str, &str)] = &[
         "How far the system clock is ahead of the time that this node uses instead; negative if it is behind"),
     ("ottla_clock_in_doubt",
         "1 while this node cannot confirm its clock, and holds back deletions by age"),
+    ("ottla_deletions_held",
+        "1 while this node holds back deletions by age, because it was down or its clock jumped for more than a day"),
     ("ottla_metadata_repairs_total",
         "Repairs of corrupt or missing files of this node's metadata log"),
     ("kafka_controller_kafkacontroller_activecontrollercount",

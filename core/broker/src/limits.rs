@@ -447,6 +447,17 @@ pub const CLOCK_BROKERS: usize = 4;
 /// correct it. After that, a disk that fills up is the greater risk.
 pub const CLOCK_DOUBT_MS: i64 = 86_400_000;
 
+/// The longest downtime that counts as age at once, and the wall-clock time after which a longer one
+/// does. Because the two are equal, a new gap never extends the hold of an earlier one.
+pub const LONG_GAP_MS: i64 = 86_400_000;
+
+/// How long a node deletes nothing at all from before a long gap. Data then ages at its normal rate,
+/// so a topic needs at most this much more disk space.
+pub const GAP_PAUSE_MS: i64 = 3_600_000;
+
+/// The time between two writes of the time at which the node last ran. A gap may look that much longer.
+pub const LAST_RUN_INTERVAL_MS: i64 = 3_600_000;
+
 /// The longest delay for exceeding a quota, so that one burst does not lock a client out for days.
 pub const LONGEST_THROTTLE_S: f64 = 3_600.0;
 

@@ -336,6 +336,7 @@ fn harms(bytes: &[u8]) -> [Harm; 6] {
 /// Files whose contents can be rebuilt, so that corrupting them loses nothing.
 const OF_NO_CONSEQUENCE: &[&str] = &[
     ".kafka_cleanshutdown",
+    ".ottla_last_run",
     "__cluster_metadata-0/last.checkpoint",
     "__cluster_metadata-0/last.index",
     "__cluster_metadata-0/last.snapshot",

@@ -1,5 +1,6 @@
 """`ottla doctor` and `ottla ready`. The tests cause findings on real processes, and run the printed fixes."""
 
+import os
 import shlex
 import shutil
 import signal
@@ -390,6 +391,26 @@ def test_state_topics_with_unsafe_configs_are_found_and_corrected(own: Any, tmp_
         fix(cli, find(cli, "state-topic-config", topic), topic)
 
 
+def test_start_after_a_long_gap_holds_back_deletions(own: Any, tmp_path: Path) -> None:
+    node = own(settings={**SETTINGS, "log.retention.check.interval.ms": "100"}).start()
+    cli = Cli(tmp_path, node.address)
+    cli("topic", "create", "restored", "--partitions", 1)
+    produce_old(node, "restored", 10, 200 * HOUR_MS)
+    assert "deletions-held" not in problems(cli)
+    assert node.stop() == node.CLEAN_EXIT
+    then_ms = now_ms() - 200 * HOUR_MS
+    (node.data / ".ottla_last_run").write_text(f"{then_ms} 0 0\n")
+    os.utime(node.data / "restored-0" / f"{0:020}.log", (then_ms / 1000, then_ms / 1000))
+    cli = Cli(tmp_path, node.start().address)
+    assert "retention.ms" in find(cli, "deletions-held")["advice"]
+    assert "has not run for 200 hours" in node.stderr()
+    # Once this topic is empty, retention has run.
+    cli("topic", "create", "brief", "--partitions", 1, "-c", "retention.ms=1")
+    produce_old(node, "brief", 1, 0)
+    wait_until(lambda: not cli("consume", "brief", "--from", "start", "--until", "end", "--json"), "retention")
+    assert len(cli("consume", "restored", "--from", "start", "--until", "end", "--json").splitlines()) == 10
+
+
 def test_future_timestamp_is_found_where_it_blocks_retention(own: Any, tmp_path: Path) -> None:
     node = own(settings={**SETTINGS, "log.message.timestamp.after.max.ms": str(1000 * HOUR_MS), "log.retention.check.interval.ms": "200"}).start()
     cli = Cli(tmp_path, node.address)
@@ -402,7 +423,8 @@ def test_future_timestamp_is_found_where_it_blocks_retention(own: Any, tmp_path:
     assert "topic trim" in finding["advice"] and "compact" not in str(finding)
     cli("topic", "trim", "blocked", "-p", 0, "--before", "end", "--yes")
     wait_until(lambda: not (node.data / "blocked-0" / f"{0:020}.log").exists(), "the deletion of the segment", seconds=60)
-    produce_old(node, "blocked", 1, 200 * HOUR_MS)
+    produce_old(node, "blocked", 1, 0)
+    cli("topic", "alter", "blocked", "-c", "retention.ms=1", "--yes")
     wait_until(lambda: not cli("consume", "blocked", "--from", "start", "--until", "end", "--json"), "retention", seconds=60)
     cli("topic", "alter", "unlimited", "-c", "cleanup.policy=compact", "--yes")
     advice = find(cli, "future-timestamp", "unlimited-0")["advice"]

@@ -17,7 +17,8 @@
 //! | Draining | every connection is closed, or a timeout | Leaving |
 //! | Leaving | the metadata node has left, or a timeout | ClosingShard (the shard flushes and closes) |
 //! | ClosingShard | the shard has stopped | Closing (the metadata log closes) |
-//! | Closing | closed | Marking when all of it was clean, else Ended |
+//! | Closing | closed | Closed when all of it was clean, else Ended |
+//! | Closed | no write of `last_run` is in flight | Marking |
 //! | Marking | the marker is durable | Ended: replies `Stopped` |
 //! | any | startup rejected, offline, or `Stop` times out | Ended: replies `Stopped` |
 //!
@@ -58,6 +59,7 @@ use crate::metadata_node::{MetadataNode, MetadataNodeEvent, QUORUM, QUORUM_LOG};
 use crate::peers::replicas::FetchSettings;
 use crate::peers::{PeerCall, Peers};
 use durable_epoch::DurableEpoch;
+use last_run::LastRunWriter;
 use metrics::end_offsets::EndOffsets;
 use status_log::StatusLog;
 
@@ -73,6 +75,7 @@ enum NodeState {
     Leaving(Time),
     ClosingShard,
     Closing,
+    Closed,
     /// The number of log directories that have their marker, and the write of the next one.
     Marking(usize, Rewrite),
     Ended,
@@ -115,6 +118,7 @@ pub struct Broker {
     shard_clean: bool,
     names: Names,
     durable_epoch: DurableEpoch,
+    last_run: LastRunWriter,
     status_log: StatusLog,
     quorum_contact: QuorumContact,
     end_offsets: EndOffsets,
@@ -151,6 +155,7 @@ impl Default for Broker {
             shard_clean: false,
             names: Names::new(BROKER_FILES),
             durable_epoch: DurableEpoch::default(),
+            last_run: LastRunWriter::default(),
             status_log: StatusLog::default(),
             quorum_contact: QuorumContact::default(),
             end_offsets: EndOffsets::default(),
@@ -377,6 +382,7 @@ impl Broker {
                 metadata_node.on_done(now, op, disk, fx);
             }
             (QUORUM | QUORUM_LOG, None) => {}
+            _ if op.owner == last_run::OWNER => self.on_last_run_written(op, disk, fx),
             (BROKER_FILES, _) => self.on_durable_epoch_written(op, disk, fx),
             _ => {
                 self.step_shard(now, Event::Done(op, disk.map(Output::Disk)));
@@ -576,6 +582,7 @@ impl Machine for Broker {
         }
         self.close_files(now, fx);
         self.write_durable_epoch(fx);
+        self.write_last_run(fx);
         self.log_waiting(now, fx);
         self.track_disk_operations(known, fx);
     }
@@ -658,6 +665,7 @@ mod durable_epoch;
 mod failover;
 mod handover;
 mod isolation;
+mod last_run;
 pub(crate) mod metrics;
 mod monitoring;
 mod peer_routing;

@@ -121,6 +121,7 @@ impl Broker {
         {
             self.leave(now, fx);
         }
+        self.poll_marking(fx);
     }
 
     /// Requests permission to shut down. A second request leaves without waiting for it.
@@ -143,7 +144,14 @@ impl Broker {
             sometimes!(fx, "a stop was not clean");
             return self.end(StopReason::Requested { clean: false }, fx);
         }
-        self.mark(0, fx);
+        self.state = NodeState::Closed;
+        self.poll_marking(fx);
+    }
+
+    fn poll_marking(&mut self, fx: &mut Effects<Broker>) {
+        if matches!(self.state, NodeState::Closed) && !self.last_run.is_writing() {
+            self.mark(0, fx);
+        }
     }
 
     /// Writes the next directory's marker. The metadata directory comes last, because no marker

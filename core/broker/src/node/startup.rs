@@ -121,6 +121,9 @@ impl Broker {
         let settings = &start.settings;
         self.front_mut().context.cluster_id = booted.meta.cluster_id.as_str().into();
         warn_of_ignored_cluster_id(&start, &booted.meta.cluster_id, fx);
+        if let Some(last) = booted.last_run {
+            self.clock.downtime.resume(now, last.at, last.gap);
+        }
         self.dirs = vec![(start.dirs[0], booted.meta.directory_id)];
         for other in &booted.others {
             match &other.id {

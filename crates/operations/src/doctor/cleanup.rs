@@ -4,7 +4,7 @@ use ottla_formats::state_topics::{PROTECTION, required_configs, unsafe_configs};
 
 use super::finding::Severity::{Critical, Info, Warning};
 use super::finding::{Finding, brokers, listed, subject};
-use crate::snapshot::{Configs, Snapshot};
+use crate::snapshot::{Configs, HELD_UNTIL, Snapshot};
 use crate::units::time;
 
 /// Ottla's controller rejects these configs, but Kafka's and earlier ones do not.
@@ -44,6 +44,33 @@ pub(super) fn unprotected_state(now: &Snapshot) -> Option<Finding> {
             .advise("Turn it on, unless you are about to change such a topic:")
             .fix(&format!("cluster config -c {PROTECTION}=true"))
     })
+}
+
+pub(super) fn held_deletions(now: &Snapshot) -> Option<Finding> {
+    let held_until = |configs: &Configs| {
+        configs
+            .get(HELD_UNTIL)?
+            .value
+            .as_deref()?
+            .parse::<i64>()
+            .ok()
+    };
+    let holds = now.broker_configs.iter();
+    let holds = holds.filter_map(|(id, configs)| Some((*id, held_until(configs)?)));
+    let (nodes, ends): (Vec<_>, Vec<i64>) = holds.unzip();
+    let end = ends.into_iter().min()?;
+    let title = "Deletions by age are held back".into();
+    let finding = Finding::new(Warning, "deletions-held", title)
+        .because(format!(
+            "A downtime or a clock jump of more than a day does not count as age yet on {}.",
+            brokers(&nodes)
+        ))
+        .because(format!(
+            "From {} it does, and retention deletes the records and offsets that have expired.",
+            time(end)
+        ))
+        .advise("Check the clocks. To keep the data, raise retention.ms and start the consumers.");
+    Some(finding)
 }
 
 pub(super) fn future_timestamps(now: &Snapshot) -> Option<Finding> {

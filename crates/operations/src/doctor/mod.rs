@@ -56,6 +56,7 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     findings.extend(dead_letters::stored(later));
     findings.extend(cleanup::endangered_state(later));
     findings.extend(cleanup::unprotected_state(later));
+    findings.extend(cleanup::held_deletions(later));
     findings.extend(cleanup::future_timestamps(later));
     settings::check(later, &mut findings);
     // The order of the checks puts causes before their effects.

@@ -315,6 +315,23 @@ fn uploads_are_stalled_after_five_minutes_even_if_their_size_is_unknown() {
 }
 
 #[test]
+fn hold_after_a_gap_is_reported_with_its_end() {
+    let diagnosed = |until: &str| {
+        let mut now = healthy();
+        let report = ottla_client::admin::ConfigEntry {
+            value: Some(until.into()),
+            ..Default::default()
+        };
+        let configs = now.broker_configs.entry(2).or_default();
+        configs.insert(crate::snapshot::HELD_UNTIL.into(), report);
+        format!("{:?}", diagnose(&now, &now).findings)
+    };
+    assert_eq!(diagnosed(""), "[]");
+    let held = diagnosed("1700000000000");
+    assert!(held.contains("deletions-held") && held.contains("2023-11-14"));
+}
+
+#[test]
 fn corrupt_replicas_are_reported_by_their_state() {
     let mut now = healthy();
     let report = ottla_client::admin::ConfigEntry {

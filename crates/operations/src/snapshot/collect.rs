@@ -18,8 +18,8 @@ use ottla_protocol::standby;
 use ottla_record::copied;
 
 use super::state::{
-    Broker, BrokerState, CORRUPTION_REPORT, Group, ONE_DISK_CHOSEN, Offsets, Part, STALL_MS,
-    Snapshot,
+    Broker, BrokerState, CORRUPTION_REPORT, Group, HELD_UNTIL, ONE_DISK_CHOSEN, Offsets, Part,
+    STALL_MS, Snapshot,
 };
 use crate::connection::Probe;
 use crate::mirror::standby::{STATUS_GROUP, read_status};
@@ -49,6 +49,7 @@ const TOPIC_CONFIGS: &[&str] = &[
 const BROKER_CONFIGS: &[&str] = &[
     CORRUPTION_REPORT,
     "follower.replication.throttled.rate",
+    HELD_UNTIL,
     "leader.replication.throttled.rate",
     "log.flush.on.ack",
     PROTECTION,

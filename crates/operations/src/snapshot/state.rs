@@ -20,6 +20,10 @@ pub const STALL_MS: i64 = 120_000;
 /// replicas. Each line has a state, a partition and a reason, separated by spaces.
 pub const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
 
+/// The entry of [`Snapshot::broker_configs`] with the Unix time in milliseconds until which an Ottla
+/// broker holds back deletions by age, or an empty one.
+pub const HELD_UNTIL: &str = "ottla.deletions.held.until.ms";
+
 /// The pseudo config in which Ottla reports whether somebody chose a topic's single replica, or the
 /// `min.insync.replicas=1` that it inherits.
 pub const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";

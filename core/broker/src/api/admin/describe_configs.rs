@@ -4,10 +4,10 @@
 //! cluster-wide broker defaults (4, without a name), this node's loggers (8), client metrics (16)
 //! and groups (32). Other types are rejected.
 //!
-//! A request that names [`CORRUPTION_REPORT`] for this broker also gets that entry, which is not a
-//! setting. No API of Kafka reports corrupt replicas, and Kafka ignores the name. Likewise, a
-//! request that names [`ONE_DISK_CHOSEN`] for a topic gets that entry. Tools that copy all configs
-//! of a topic see neither.
+//! A request that names [`CORRUPTION_REPORT`] or [`HELD_UNTIL`] for this broker also gets that entry,
+//! which is not a setting. No API of Kafka reports such state, and Kafka ignores the names. Likewise,
+//! a request that names [`ONE_DISK_CHOSEN`] for a topic gets that entry. Tools that copy all configs
+//! of a topic see none of them.
 //!
 //! Needs DescribeConfigs on the topic or group, and otherwise on the cluster.
 //!
@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_controller::is_one_disk_chosen;
-use ottla_machine::Now;
+use ottla_machine::{Gap, Now};
 use ottla_metadata::Resource;
 use ottla_metadata::config::{
     ConfigEntry, ConfigSource, Layers, describe_broker, describe_client_metrics, describe_cluster,
@@ -33,6 +33,7 @@ use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, Uuid};
 
 use super::logger_configs;
 use crate::api::{Access, Api, ApiOutcome, never};
+use crate::health::wall_clock::downtime::hold_end;
 use crate::request::pending_request::ApiCall;
 use crate::security::authorization::{self, Operation};
 use crate::state::cluster;
@@ -54,7 +55,11 @@ const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
 /// The entry whose value is [`ottla_controller::is_one_disk_chosen`].
 const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";
 
-fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
+/// The entry with the Unix time in milliseconds until which this broker holds back deletions by age
+/// after a gap. It is empty without a hold.
+const HELD_UNTIL: &str = "ottla.deletions.held.until.ms";
+
+fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
     let mut response = DescribeConfigsResponse::default();
@@ -90,7 +95,9 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
                     .into_iter()
                     .filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.name)))
                     .collect();
-                entry.configs.extend(report(context, &resource));
+                for name in [CORRUPTION_REPORT, HELD_UNTIL, ONE_DISK_CHOSEN] {
+                    entry.configs.extend(report(context, now, &resource, name));
+                }
             }
             Err((code, why)) => {
                 context.counters.error(ApiKey::DescribeConfigs, code);
@@ -114,26 +121,24 @@ fn corruption_lines(context: &RequestContext) -> String {
     lines.join("\n")
 }
 
-/// The entry that is not a setting, if the request names the one of this resource.
+/// An entry that is not a setting, if this resource has it and the request names it.
 fn report(
     context: &RequestContext,
+    now: Now,
     resource: &DescribeConfigsResource<'_>,
+    name: &'static str,
 ) -> Option<DescribeConfigsResourceResult<'static>> {
-    let is_named = |name: &str| {
-        resource
-            .configuration_keys
-            .iter()
-            .flatten()
-            .any(|it| it == name)
-    };
-    let (name, value) = match resource.resource_type {
-        BROKER if !resource.resource_name.is_empty() && is_named(CORRUPTION_REPORT) => {
-            (CORRUPTION_REPORT, corruption_lines(context))
-        }
-        TOPIC if is_named(ONE_DISK_CHOSEN) => {
+    let mut keys = resource.configuration_keys.iter().flatten();
+    if !keys.any(|it| it == name) || resource.resource_name.is_empty() {
+        return None;
+    }
+    let value = match (resource.resource_type, name) {
+        (BROKER, CORRUPTION_REPORT) => corruption_lines(context),
+        (BROKER, HELD_UNTIL) if now.gap == Gap::NONE => String::new(),
+        (BROKER, HELD_UNTIL) => hold_end(now.gap).0.to_string(),
+        (TOPIC, ONE_DISK_CHOSEN) => {
             let topic = context.image.topic_named(&resource.resource_name)?;
-            let is_chosen = is_one_disk_chosen(&context.image, &context.config.statics, topic);
-            (ONE_DISK_CHOSEN, is_chosen.to_string())
+            is_one_disk_chosen(&context.image, &context.config.statics, topic).to_string()
         }
         _ => return None,
     };

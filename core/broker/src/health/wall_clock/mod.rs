@@ -16,20 +16,24 @@
 //! | too few witnesses since the start | the system clock | nothing expires |
 //!
 //! A node without any witness trusts its clock at startup, because it cannot tell a wrong clock from
-//! a long downtime.
+//! a long downtime. [`downtime`] holds back deletions after either.
 //!
 //! - Minority: while fewer than half of the clocks are wrong, no timestamp looks older than it is.
 //! - Bounded doubt: without witnesses, a doubt ends after [`limits::CLOCK_DOUBT_MS`].
 //! - No echo: nodes report their system clocks, never a corrected time. Otherwise they would confirm
 //!   each other's old time after all clocks were set.
 
+pub(crate) mod downtime;
 #[cfg(test)]
 mod tests;
 
-use ottla_machine::{Doubt, Emit, Endpoint, Inspect, Level, NodeId, Now, Time, WallMs, sometimes};
+use ottla_machine::{
+    Doubt, Emit, Endpoint, Gap, Inspect, Level, NodeId, Now, Time, WallMs, plant, sometimes,
+};
 
 use crate::limits;
 use crate::security::security_config::Destination;
+use downtime::Downtime;
 
 /// A node whose clock is compared with this node's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,6 +121,7 @@ pub(crate) struct WallClock {
     status: Status,
     /// The deliberate shift of an embedded broker, in milliseconds.
     shift_ms: i64,
+    pub downtime: Downtime,
 }
 
 fn millis(time: Time) -> i64 {
@@ -159,18 +164,21 @@ impl WallClock {
             None => self.decide_without_majority(now.mono, system),
         };
         self.error_ms = system.saturating_sub(origin);
+        let mut now = Now {
+            mono: now.mono,
+            wall: WallMs(now.wall.0.saturating_sub(self.error_ms)),
+            doubt,
+            gap: Gap::NONE,
+        };
+        now.gap = self.downtime.read(now);
+        plant!(fx, "long-gap-counts-at-once" => now.gap = Gap::NONE);
         if serves {
             self.report(now.mono, doubt, fx);
+            self.downtime.report(now, fx);
         }
-        let wall = now.wall.0.saturating_sub(self.error_ms);
-        Now {
-            mono: now.mono,
-            wall: WallMs(wall.saturating_add(self.shift_ms)),
-            doubt: if self.shift_ms == 0 {
-                doubt
-            } else {
-                Doubt::None
-            },
+        match self.shift_ms {
+            0 => now,
+            ms => Now::new(now.mono, WallMs(now.wall.0.saturating_add(ms))),
         }
     }
 
@@ -378,7 +386,7 @@ impl WallClock {
         self.has_news = true;
     }
 
-    /// Runs the clock `ms` ahead, without any doubt, until this is called with 0.
+    /// Runs the clock `ms` ahead, without any doubt or gap, until this is called with 0.
     pub fn shift(&mut self, ms: i64) {
         self.shift_ms = ms;
     }
@@ -396,5 +404,7 @@ impl WallClock {
         out.gauge("ottla_clock_error_ms", &[], self.error_ms);
         let is_in_doubt = self.status == Status::InDoubt;
         out.gauge("ottla_clock_in_doubt", &[], i64::from(is_in_doubt));
+        let is_holding = self.downtime.is_holding();
+        out.gauge("ottla_deletions_held", &[], i64::from(is_holding));
     }
 }

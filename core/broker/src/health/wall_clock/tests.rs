@@ -210,3 +210,109 @@ fn deliberate_shift_is_never_doubted() {
     node.clock.shift(0);
     assert_eq!(node.pass(0).wall, WallMs(START));
 }
+
+impl Node {
+    /// Stops the node, and starts it again after `down_ms`.
+    fn restart(&mut self, down_ms: i64) -> Now {
+        let (ran_at, gap) = self.clock.downtime.state().expect("the node has run");
+        // A new process has a new monotonic clock, so the time that has passed becomes an offset.
+        let offset_ms = self.error_ms + self.passed_ms + down_ms;
+        let peers = vec![Peer::Off(offset_ms); self.peers.len()];
+        *self = Node::start(offset_ms, &peers);
+        self.clock.downtime.resume(Now::default(), ran_at, gap);
+        self.pass(1)
+    }
+
+    fn has_warned_of_gap(&self) -> bool {
+        format!("{:?}", self.fx.list()).contains("holding back deletions by age")
+    }
+}
+
+const HOUR: i64 = DAY / 24;
+
+#[test]
+fn long_gap_counts_as_age_only_a_day_later() {
+    for peers in [&[][..], &[RIGHT, RIGHT]] {
+        let mut node = Node::start(0, peers);
+        let stored = node.pass(1).timestamp();
+        let now = node.restart(8 * DAY);
+        assert_eq!(now.age_ms(stored), 1 - HOUR);
+        assert_eq!(now.without_gap().age_ms(stored), 8 * DAY + 1);
+        assert!(node.has_warned_of_gap() && node.clock.downtime.is_holding());
+        let new = now.timestamp();
+        let now = node.pass(DAY - 2);
+        assert_eq!(now.age_ms(stored), DAY - HOUR - 1);
+        assert_eq!(now.age_ms(new), DAY - 2);
+        assert_eq!(node.pass(1).age_ms(stored), 9 * DAY);
+        assert!(!node.clock.downtime.is_holding());
+    }
+}
+
+#[test]
+fn short_gap_counts_at_once() {
+    let mut node = Node::start(0, &[]);
+    let stored = node.pass(1).timestamp();
+    assert_eq!(node.restart(DAY).age_ms(stored), DAY + 1);
+    assert!(!node.has_warned_of_gap());
+}
+
+#[test]
+fn restart_neither_ends_nor_extends_a_hold() {
+    let mut node = Node::start(0, &[]);
+    let stored = node.pass(1).timestamp();
+    node.restart(8 * DAY);
+    assert!(node.restart(13 * HOUR).age_ms(stored) < 13 * HOUR);
+    assert!(node.has_warned_of_gap());
+    assert!(node.restart(13 * HOUR).age_ms(stored) > 9 * DAY);
+}
+
+#[test]
+fn node_that_runs_briefly_deletes_one_run_later() {
+    let mut node = Node::start(0, &[]);
+    let first = node.pass(1).timestamp();
+    let second = node.restart(8 * DAY).timestamp();
+    let now = node.restart(8 * DAY);
+    assert!(now.age_ms(first) > 7 * DAY && now.age_ms(second) < 0);
+}
+
+#[test]
+fn corrected_clock_shortens_its_gap() {
+    let mut node = Node::start(0, &[]);
+    let stored = node.pass(1).timestamp();
+    assert!(node.restart(365 * DAY).age_ms(stored) < 0);
+    assert!(node.restart(-HOUR).age_ms(stored) < 0);
+    let now = node.restart(2 * HOUR - 365 * DAY);
+    assert_eq!((now.age_ms(stored), now.gap), (HOUR + 3, Gap::NONE));
+}
+
+#[test]
+fn cluster_that_wakes_after_a_week_holds_back_deletions() {
+    let mut node = Node::start(0, &[RIGHT, RIGHT]);
+    let stored = node.pass(1).timestamp();
+    node.error_ms = 8 * DAY;
+    node.peers = vec![Peer::Off(8 * DAY); 2];
+    let now = node.pass(1);
+    assert_eq!(now.doubt, Doubt::None);
+    assert!(now.age_ms(stored) < 0 && node.has_warned_of_gap());
+}
+
+#[test]
+fn outvoted_clock_leaves_no_gap() {
+    let mut node = Node::start(0, &[RIGHT, RIGHT]);
+    for error_ms in [0, -30 * DAY, 0, 30 * DAY, 0] {
+        node.error_ms = error_ms;
+        assert_eq!(node.pass(1).gap, Gap::NONE);
+    }
+    assert!(!node.has_warned_of_gap());
+}
+
+#[test]
+fn deliberate_shift_overrides_a_hold() {
+    let mut node = Node::start(0, &[]);
+    let stored = node.pass(1).timestamp();
+    node.restart(2 * DAY);
+    node.clock.shift(6 * DAY);
+    assert!(node.pass(0).age_ms(stored) > 8 * DAY);
+    node.clock.shift(0);
+    assert!(node.pass(0).age_ms(stored) < 0);
+}

@@ -4,7 +4,7 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | Identity | `meta.properties` exists | Marker |
+//! | Identity | `meta.properties` exists | LastRun (see `last_run`), without that file Dating (lists the directory), then Marker |
 //! | Identity | it is absent | CheckingEmpty (checks the other entries), then Formatting, then Ready |
 //! | CheckingEmpty | the cluster id must come from other nodes | Discovering (`cluster_discovery`), then Formatting |
 //! | Marker | absent | Syncing (the directory), DurableEpoch, RecoveryPoint (of the metadata log), then Bootstrap, unclean |
@@ -22,6 +22,7 @@ pub mod clean_shutdown;
 pub(crate) mod cluster_discovery;
 mod format;
 pub(crate) mod initial_users;
+pub(crate) mod last_run;
 mod meta_properties;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ use ottla_quorum::{Snapshot, VoterEndpoint, disk_error};
 pub use additional_dirs::AdditionalDir;
 use additional_dirs::DirStage;
 use format::FreshFile;
+use last_run::LastRun;
 pub use meta_properties::MetaProperties;
 
 /// The part of the broker that boots.
@@ -65,6 +67,8 @@ const PARTIAL_FORMAT: [&str; 6] = [
     METADATA_DIR,
 ];
 const LIST: u32 = 64;
+/// Enough entries to find the checkpoints among the partitions of a large node.
+const LIST_ALL: u32 = 1 << 16;
 const SMALL_FILE: u32 = 64 << 10;
 /// The size limit of the bootstrap file, which may contain many SCRAM credentials.
 const BOOTSTRAP_BYTES: u32 = 16 << 20;
@@ -102,6 +106,8 @@ pub struct Booted {
     pub durable: Offset,
     /// The bootstrap records for an empty metadata log, or the reason why they cannot be read.
     pub bootstrap: Result<Vec<Bytes>, String>,
+    /// When the node last ran, unless the directory is new.
+    pub last_run: Option<LastRun>,
     /// The additional log directories.
     pub others: Vec<AdditionalDir>,
 }
@@ -141,6 +147,8 @@ enum BootStage {
     CheckingMetadataDir,
     Discovering,
     Formatting(Rewrite),
+    LastRun(Load),
+    Dating,
     Marker(Load),
     Removing,
     Syncing {
@@ -170,6 +178,7 @@ pub struct Boot {
     stage: BootStage,
     meta: Option<MetaProperties>,
     stopped_epoch: Option<i64>,
+    last_run: Option<LastRun>,
     fresh: VecDeque<FreshFile>,
     /// The additional directories that remain to be checked, with their display names.
     others: VecDeque<(Dir, String)>,
@@ -199,6 +208,7 @@ impl Boot {
             stage: BootStage::Identity(load),
             meta: None,
             stopped_epoch: None,
+            last_run: None,
             fresh: VecDeque::new(),
             others: others.into(),
             booted: None,
@@ -217,11 +227,7 @@ impl Boot {
             BootStage::Identity(mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.set_stage(BootStage::Identity(load)),
                 Loading::Done(bytes) => self.on_identity(&bytes, fx),
-                Loading::Failed(Fault::Gone) => {
-                    let (dir, after, most) = (self.root, None, LIST);
-                    self.disk(fx, DiskOp::List { dir, after, most });
-                    self.set_stage(BootStage::CheckingEmpty)
-                }
+                Loading::Failed(Fault::Gone) => self.list(LIST, BootStage::CheckingEmpty, fx),
                 other => refused(format!(
                     "cannot read {META}: {}; if it is corrupt, {RESTORE_META}",
                     disk_error::of_load(&other)
@@ -235,6 +241,8 @@ impl Boot {
                 Progress::Done => self.format_next(fx),
                 Progress::Failed(fault) => refused(format!("cannot format the directory: {fault}")),
             },
+            BootStage::LastRun(load) => self.on_last_run(load, result, fx),
+            BootStage::Dating => self.on_dated(result, fx),
             BootStage::Marker(mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.set_stage(BootStage::Marker(load)),
                 loaded => self.on_marker(loaded, fx),
@@ -272,6 +280,44 @@ impl Boot {
             BootStage::Other(stage) => self.on_other(stage, seq, result, fx),
             BootStage::Discovering | BootStage::Ended => BootProgress::Pending,
         }
+    }
+
+    /// Without a readable file, the modification times take its place.
+    fn on_last_run(
+        &mut self,
+        mut load: Load,
+        result: Result<DiskOutput, Fault>,
+        fx: &mut impl Emit,
+    ) -> BootProgress {
+        match load.on_done(result, fx) {
+            Loading::Pending => return self.set_stage(BootStage::LastRun(load)),
+            Loading::Failed(Fault::Busy) => return too_busy_for(last_run::FILE),
+            Loading::Done(bytes) => self.last_run = LastRun::parse(&bytes),
+            Loading::Failed(_) | Loading::TooLong(_) => {}
+        }
+        match self.last_run {
+            Some(_) => self.read_marker(fx),
+            None => self.list(LIST_ALL, BootStage::Dating, fx),
+        }
+    }
+
+    fn list(&mut self, most: u32, stage: BootStage, fx: &mut impl Emit) -> BootProgress {
+        let (dir, after) = (self.root, None);
+        self.disk(fx, DiskOp::List { dir, after, most });
+        self.set_stage(stage)
+    }
+
+    fn on_dated(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> BootProgress {
+        let Ok(DiskOutput::Listed(entries)) = result else {
+            return cannot_list(&result);
+        };
+        self.last_run = LastRun::estimate(&entries);
+        self.read_marker(fx)
+    }
+
+    fn read_marker(&mut self, fx: &mut impl Emit) -> BootProgress {
+        let load = self.load(clean_shutdown::FILE, SMALL_FILE, fx);
+        self.set_stage(BootStage::Marker(load))
     }
 
     fn on_marker(&mut self, loaded: Loading, fx: &mut impl Emit) -> BootProgress {
@@ -369,8 +415,8 @@ impl Boot {
             )),
             Ok(meta) => {
                 self.meta = Some(meta);
-                let load = self.load(clean_shutdown::FILE, SMALL_FILE, fx);
-                self.set_stage(BootStage::Marker(load))
+                let load = self.load(last_run::FILE, SMALL_FILE, fx);
+                self.set_stage(BootStage::LastRun(load))
             }
             Err(why) => refused(format!("{why}: {RESTORE_META}")),
         }
@@ -379,10 +425,7 @@ impl Boot {
     /// Checks that the log directory contains at most a partial format.
     fn on_listed(&mut self, result: Result<DiskOutput, Fault>, fx: &mut impl Emit) -> BootProgress {
         let Ok(DiskOutput::Listed(entries)) = result else {
-            return refused(format!(
-                "cannot list the directory: {}",
-                disk_error::of_result(&result)
-            ));
+            return cannot_list(&result);
         };
         if let Some(entry) = entries
             .iter()
@@ -542,6 +585,7 @@ impl Boot {
             stopped_epoch: self.stopped_epoch,
             durable,
             bootstrap,
+            last_run: self.last_run,
             others: Vec::new(),
         });
         self.next_other(fx)
@@ -578,6 +622,11 @@ fn name(text: &str) -> Name {
 /// Fails the start, because the file may be intact and a later start can read it.
 fn too_busy_for(file: &str) -> BootProgress {
     refused(format!("cannot read {file}: {}", Fault::Busy))
+}
+
+fn cannot_list(result: &Result<DiskOutput, Fault>) -> BootProgress {
+    let why = disk_error::of_result(result);
+    refused(format!("cannot list the directory: {why}"))
 }
 
 fn refused(why: String) -> BootProgress {

@@ -5,6 +5,7 @@ mod authorizer;
 mod controlled_shutdown;
 mod directories;
 mod early_connections;
+mod last_run;
 mod security;
 mod shares;
 mod shutdown;
@@ -181,6 +182,7 @@ impl World {
     }
 
     fn happen(&mut self) {
+        self.disk.media.set_clock(self.now.wall.0);
         for _ in 0..1 + self.rng.below(4) {
             if let Some(event) = self.events.pop_front() {
                 self.step(event);
