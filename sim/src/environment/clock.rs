@@ -2,6 +2,7 @@
 //! drifts, jumps and freezes, and each node may have its own skew. The oracles allow for
 //! all of that. They allow for no clock that is *wrong*, because the other nodes outvote it.
 
+use ottla_broker::limits::{GAP_PAUSE_MS, LONG_GAP_MS};
 use ottla_machine::{Now, Time, WallMs};
 
 use crate::script::topology::{MAX_NODES, index};
@@ -58,6 +59,13 @@ impl Clock {
         most.unwrap_or(0) - least.unwrap_or(0) + self.spread()
     }
 
+    /// The greatest age, in milliseconds, that a node may give to a batch that it has stored at
+    /// `stored`. After a crash, a file's modification time is that of a clock that may be wrong.
+    pub fn since_arrival(&self, stored: Nanos, now: Nanos) -> i64 {
+        let by_wall = self.aged(stored, now, now) - self.least_error;
+        by_wall.max((now - stored).div_ceil(MS) as i64)
+    }
+
     /// The latest reading of any wall clock so far, in milliseconds.
     pub fn latest(&self, now: Nanos) -> i64 {
         self.walls(0, now).max().unwrap_or(self.begins) + self.extremes.1 + self.slack()
@@ -70,14 +78,17 @@ impl Clock {
     }
 
     /// The earliest time by which a node may delete data once the faults have ended. A single node
-    /// has no witness for a forward jump, and still doubts it.
+    /// has no witness for a forward jump, and still doubts it. Any node holds back a long one.
     pub fn confirmed(&self, node: NodeId, now: Nanos, is_cluster: bool) -> i64 {
         let steps = self.changes.iter().map(|it| it.shown[1] - it.shown[0]);
-        let doubted = match is_cluster {
-            true => self.slack(),
-            false => steps.filter(|ms| *ms > 0).sum(),
+        let forward_ms: i64 = steps.filter(|ms| *ms > 0).sum();
+        let doubted = if is_cluster { self.slack() } else { forward_ms };
+        let gap_ms = forward_ms + self.passed(now) + self.spread();
+        let held = match LONG_GAP_MS < gap_ms {
+            true => gap_ms + GAP_PAUSE_MS,
+            false => 0,
         };
-        self.wall(now) + self.skews[index(node)] - doubted
+        self.wall(now) + self.skews[index(node)] - doubted - held
     }
 
     fn slack(&self) -> i64 {
@@ -116,7 +127,7 @@ impl Clock {
     }
 
     /// The wall clock of a node.
-    fn wall_of(&self, node: NodeId, now: Nanos) -> i64 {
+    pub fn wall_of(&self, node: NodeId, now: Nanos) -> i64 {
         self.wall(now) + self.skews[index(node)] + self.errors[index(node)]
     }
 

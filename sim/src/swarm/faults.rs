@@ -85,7 +85,12 @@ const KINDS: [(Class, Generate); 14] = [
     }),
     (Class::Machine, |stream, _| {
         let distance = stream.size(1, 86_400_000) as i64;
-        let ms = if stream.coin() { distance } else { -distance };
+        let ms = match stream.below(8) {
+            // All nodes were off or asleep for longer than the default retention.
+            0 => 8 * 86_400_000 + distance,
+            1..4 => distance,
+            _ => -distance,
+        };
         Fault::WallJump { ms }
     }),
     (Class::Machine, |stream, _| Fault::WallFreeze {

@@ -525,7 +525,9 @@ impl World {
         let node = &mut self.nodes[at];
         let process = node.process.as_mut().filter(|_| node.life == life)?;
         self.touched |= 1 << at;
-        Some((process, self.env.outside(self.now, life)))
+        let outside = self.env.outside(self.now, life);
+        (outside.media).set_clock(self.clock.wall_of(node_of(life), self.now));
+        Some((process, outside))
     }
 }
 

@@ -233,7 +233,9 @@ impl World {
             verdict: Ok(()),
         };
         let clocks = self.clock.now(id, now, process.origin);
-        let turned = process.turn(clocks, &mut self.env.outside(now, life), &mut watcher);
+        let mut outside = self.env.outside(now, life);
+        outside.media.set_clock(clocks.wall.0);
+        let turned = process.turn(clocks, &mut outside, &mut watcher);
         let sweeps = process.turns.is_multiple_of(SWEEP);
         let verdict = watcher.verdict.and_then(|()| watcher.retries.check());
         let (replicas, followers) = (watcher.replicas, watcher.followers);

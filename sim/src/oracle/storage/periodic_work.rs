@@ -182,6 +182,10 @@ fn check_retention(
         .map(|name| size(scene, dir, name))
         .collect();
     let (first, newest) = sizes[0];
+    let status = scene.media.status(&format!("{dir}/{}", segments[base]));
+    // Its age counts from its arrival too, which is unknown for a file that no node has written.
+    let arrival = status.ok().and_then(|it| it.modified_ms);
+    let newest = arrival.map_or(-1, |it| it.max(newest));
     let all: u64 = sizes.iter().map(|(size, _)| size).sum();
     let policy = layers.text("cleanup.policy").unwrap_or_default();
     // A follower waits for its leader's log start offset.

@@ -1,11 +1,12 @@
 //! Retention deletes only what the topic's settings allow. It leaves at least `retention.bytes`,
-//! deletes no acknowledged batch younger than `retention.ms`, and deletes nothing if the topic is
-//! only compacted or has no limits.
+//! deletes no acknowledged batch whose arrival or timestamp is younger than `retention.ms`, and
+//! deletes nothing if the topic is only compacted or has no limits. One long gap, in which the clock
+//! of all nodes jumps beyond the default retention, deletes nothing either.
 //!
 //! The oracle compares the disk at the start and the end of each process. It checks sizes and ages
 //! only if all writes reached the disk. It skips:
 //! - a first segment that a power loss removed before any client saw it;
-//! - records that compaction may have removed, whose timestamps no longer delay retention;
+//! - records that compaction may have removed, which no longer delay retention;
 //! - partitions with a corrupt segment;
 //! - tiered partitions, which the oracle `tiered` checks;
 //! - `__share_group_state`, whose pruning `share-replay` checks;
@@ -19,6 +20,7 @@ use std::ops::Range;
 use crate::history::fault_log::Entry;
 use crate::history::{Death, Partition, Seen, TopicId};
 use crate::oracle::{Oracle, Scene, Verdict, fired};
+use crate::readers::observer::ReplicaState;
 use crate::readers::on_disk::{self, LogOnDisk};
 use crate::readers::share_log;
 use crate::script::{Chance, Fault, Nanos, Operation, Script};
@@ -30,20 +32,43 @@ pub struct Retention {
     since: BTreeMap<NodeId, Nanos>,
     /// Each log's start offset when the process started, including a checkpointed one.
     began: BTreeMap<(NodeId, Partition), i64>,
+    arrivals: BTreeMap<Partition, Arrivals>,
+}
+
+/// When each log end offset of a partition was first reached by any replica.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Arrivals(BTreeMap<i64, Nanos>);
+
+impl Arrivals {
+    pub fn note(&mut self, end: i64, at: Nanos) {
+        if self.0.last_key_value().is_none_or(|(last, _)| *last < end) {
+            self.0.insert(end, at);
+        }
+    }
+
+    /// The greatest time for which any replica may believe that it has stored an offset.
+    pub fn age_ms(&self, scene: &Scene<'_>, offset: i64) -> i64 {
+        let stored = self.0.range(offset + 1..).next().map_or(0, |(_, at)| *at);
+        scene.clock.since_arrival(stored, scene.at)
+    }
 }
 
 const NAME: &str = "retention";
 const DAY_MS: i64 = 86_400_000;
 /// The default retention is seven days. Only clock jumps of more than this can come near it.
 const JUMPS_MS: i64 = 5 * DAY_MS;
+/// The hold after a long gap lasts a day, which other jumps of less than this cannot end.
+const HOLD_JUMPS_MS: i64 = DAY_MS / 2;
 
 /// The deletions that a topic's settings allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Allowed {
     /// Whether segments may be deleted by age.
     by_age: bool,
-    /// `retention.ms`, if batches have their producers' timestamps.
+    /// `retention.ms`, if it is set.
     age: Option<i64>,
+    /// Whether batches have their producers' timestamps.
+    has_create_times: bool,
     /// Whether the size on the disk is the size that retention saw.
     measurable: bool,
     /// `retention.bytes`, if segments may be deleted by size.
@@ -56,6 +81,14 @@ impl Oracle for Retention {
             Seen::Started { .. } | Seen::DiskLost => self.on_start(scene),
             Seen::Died { how, .. } => return self.check(scene, how),
             _ => {}
+        }
+        Ok(())
+    }
+
+    fn settled(&mut self, scene: &Scene<'_>, replicas: &[ReplicaState]) -> Verdict {
+        for replica in replicas {
+            let arrivals = self.arrivals.entry(replica.partition).or_default();
+            arrivals.note(replica.assigned, scene.at);
         }
         Ok(())
     }
@@ -120,7 +153,15 @@ impl Retention {
                 allowed.measurable &= !scene.script.is_cluster()
                     || scene.observer.has_led_since(scene.node, partition, 0);
                 allowed.age = allowed.age.filter(|_| has_written_all(how));
-                check_deletion(scene, partition, &log, began.max(given_up), allowed)?;
+                let arrivals = self.arrivals.get(&partition);
+                check_deletion(
+                    scene,
+                    partition,
+                    &log,
+                    began.max(given_up),
+                    allowed,
+                    arrivals,
+                )?;
             }
         }
         Ok(())
@@ -162,13 +203,18 @@ fn allowed(script: &Script, settings: &[(String, String)]) -> Allowed {
     });
     let aged = match number("retention.ms") {
         Some(limit) => limit >= 0,
-        None => jumps.sum::<i64>() > JUMPS_MS,
+        None => {
+            let longest = jumps.clone().max().unwrap_or(0);
+            let all: i64 = jumps.sum();
+            JUMPS_MS < all && HOLD_JUMPS_MS < all - longest
+        }
     };
     let appended = of("message.timestamp.type").is_some_and(|whose| whose == "LogAppendTime");
     let bytes = number("retention.bytes").and_then(|limit| u64::try_from(limit).ok());
     Allowed {
         by_age: deletes && aged,
-        age: number("retention.ms").filter(|limit| *limit >= 0 && !appended),
+        age: number("retention.ms").filter(|limit| *limit >= 0),
+        has_create_times: !appended,
         measurable: true,
         kept: bytes.filter(|_| deletes),
     }
@@ -180,6 +226,7 @@ fn check_deletion(
     log: &LogOnDisk,
     began: i64,
     allowed: Allowed,
+    arrivals: Option<&Arrivals>,
 ) -> Verdict {
     let enough = |kept| !allowed.measurable || log.bytes >= kept;
     if allowed.kept.is_some_and(enough) {
@@ -191,7 +238,14 @@ fn check_deletion(
         // Deletion by size ignores age, and the excess may since have been deleted by age.
         let by_size = allowed.kept.is_some();
         let age = allowed.age.filter(|_| !by_size);
-        let young = age.and_then(|age| young(scene, partition, began..first, age));
+        let age_of = |offset: i64, timestamp: i64| {
+            let by_arrival = arrivals.map_or(i64::MAX, |it| it.age_ms(scene, offset));
+            match allowed.has_create_times {
+                true => by_arrival.min(scene.clock.latest(scene.at) - timestamp),
+                false => by_arrival,
+            }
+        };
+        let young = age.and_then(|age| young(scene, partition, began..first, age, age_of));
         return match young {
             Some((base, age)) => {
                 fired!("{name}: the batch at {base} was deleted at an age of only {age} ms")
@@ -213,8 +267,8 @@ fn young(
     partition: Partition,
     gone: Range<i64>,
     age: i64,
+    age_of: impl Fn(i64, i64) -> i64,
 ) -> Option<(i64, i64)> {
-    let latest = scene.clock.latest(scene.at);
     let book = scene.ledger.books.get(&partition)?;
     let is_compacted = scene.ledger.is_compacted(partition);
     let mut ages = book.acked.range(gone).filter_map(|(base, acked)| {
@@ -222,7 +276,7 @@ fn young(
         let stays = |offset, id| !is_compacted || !scene.ledger.may_be_compacted_away(id, offset);
         let times = records.filter_map(|(offset, (id, time))| stays(offset, *id).then_some(*time));
         let newest = times.max();
-        Some((*base, latest - newest?))
+        Some((*base, age_of(*base, newest?)))
     });
     ages.find(|(_, aged)| *aged <= age)
 }

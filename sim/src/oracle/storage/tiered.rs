@@ -20,6 +20,7 @@ use ottla_machine::CollectBTree;
 use ottla_protocol::Uuid;
 use ottla_record::{Batches, Header};
 
+use super::retention::Arrivals;
 use crate::environment::node_config;
 use crate::history::{Partition, Seen};
 use crate::oracle::{Oracle, Rest, Scene, Verdict, Violation, fired, require};
@@ -39,8 +40,7 @@ struct Known {
     verified: BTreeMap<u64, Vec<String>>,
     /// The highest log start offset that was checked.
     start: i64,
-    /// When each log end offset was first reached by any replica.
-    reached: BTreeMap<i64, Nanos>,
+    arrivals: Arrivals,
 }
 
 /// See the module documentation.
@@ -286,7 +286,7 @@ impl Known {
 
     fn check_replica(&mut self, scene: &Scene<'_>, replica: &ReplicaState) -> Verdict {
         let (start, local) = (replica.log_start, replica.local_start);
-        self.reached.entry(replica.assigned).or_insert(scene.at);
+        self.arrivals.note(replica.assigned, scene.at);
         let uploaded = self.stored.as_ref().map_or(0, |it| it.1.end().0);
         // A crash may undo an advance of the log start offset, but not the deletion that followed.
         let truth = scene.observer.partitions.get(&replica.partition);
@@ -321,16 +321,15 @@ impl Known {
             .batches
             .iter()
             .filter(|it| (from..start).contains(&it.base_offset));
-        // An expired segment that is not uploaded takes the earlier records with it once they have
-        // been stored for `retention.ms`, even if their timestamps are in the future.
+        // Every batch must have been stored for `retention.ms`. An expired segment that is not
+        // uploaded takes the earlier records with it, even if their timestamps are in the future.
         let ends_expired = deleted.clone().next_back().is_some_and(is_expired);
-        let is_old = |at: &Nanos| most_ms <= scene.clock.aged(*at, scene.at, scene.at);
-        let is_overdue = |it: &Header| {
-            let mut reached = self.reached.range(it.next_offset()..);
-            ends_expired && reached.any(|(_, at)| is_old(at))
+        let may_go = |it: &Header| {
+            let is_old = most_ms <= self.arrivals.age_ms(scene, it.last_offset());
+            is_old && (ends_expired || is_expired(it))
         };
         // One pass may delete segments by size, and then later ones by age.
-        let young = deleted.rfind(|it| !is_expired(it) && !is_overdue(it));
+        let young = deleted.rfind(|it| !may_go(it));
         let Some(end) = young.map(Header::next_offset) else {
             return Ok(());
         };
