@@ -215,7 +215,7 @@ impl Log {
     pub fn arrival_ms(&self, range: Range<Offset>, now: Now) -> i64 {
         let earlier = self.segments.range(..range.end.0).rev().map(|(_, it)| it);
         let overlapping = earlier.take_while(|it| range.start < it.end);
-        let arrivals = overlapping.map(|it| it.arrival.timestamp(now));
+        let arrivals = overlapping.map(|it| it.arrival.latest_ms(now));
         arrivals.max().unwrap_or(now.timestamp())
     }
 

@@ -43,6 +43,11 @@ impl Arrival {
         self.wall.0.min(seen_ms)
     }
 
+    /// The time to store elsewhere, which is never in the future.
+    pub(crate) fn latest_ms(self, now: Now) -> i64 {
+        self.wall.0.min(now.timestamp())
+    }
+
     /// The operation that stores this time with a segment's file.
     pub(crate) fn save(self, file: File) -> Option<DiskOp> {
         let to = self.wall;

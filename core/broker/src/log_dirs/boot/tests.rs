@@ -414,8 +414,9 @@ fn disk_failure_is_reported_and_the_next_boot_succeeds() {
 fn transient_error_is_not_taken_for_a_missing_file() {
     let (crashed, _) = formatted();
     for (at, file) in [
-        (2, clean_shutdown::DURABLE_EPOCH_FILE),
-        (3, RECOVERY_POINTS),
+        (1, super::last_run::FILE),
+        (3, clean_shutdown::DURABLE_EPOCH_FILE),
+        (4, RECOVERY_POINTS),
     ] {
         let mut disk = crashed.clone();
         disk.open_fails = Some((at, Fault::Busy));
