@@ -105,7 +105,7 @@ fn fetch_request_decode(bencher: Bencher<'_, '_>, Shape(topics, partitions): Sha
     });
 }
 
-/// The records are file ranges, so the encoder only notes their positions.
+/// The records are separate buffers, so the encoder only notes their positions.
 #[divan::bench(args = SHAPES)]
 fn fetch_response_encode(bencher: Bencher<'_, '_>, Shape(topics, partitions): Shape) {
     let partition = |index: usize| PartitionData {

@@ -18,7 +18,7 @@ from .topics import MIB
 
 # The main terms of the formula in docs/memory.md for this load: the process, two threads with
 # sockets, two oversized requests, eight connections of other nodes and two replica fetchers.
-FIXED_BYTES = (32 + 2 * 9 + 2 * 2 + 8 * 3 + 2 * 8) * MIB
+FIXED_BYTES = (32 + 2 * 9 + 2 * 2 + 8 * 11 + 2 * 8) * MIB
 BYTES_PER_UNIT = {
     "ottla_memory_pool_limit_bytes": 1, 'ottla_memory_pool_used_bytes{pool="indexes"}': 1,
     "ottla_replicas": 32 << 10, "ottla_connections": 48 << 10, "ottla_fetch_session_partitions": 512,

@@ -154,8 +154,6 @@ pub const HELP: &[(&str, &str)] = &[
         "Fsync calls in progress"),
     ("ottla_blocks_coming",
         "Disk reads for the block cache in progress"),
-    ("ottla_files_let_go",
-        "Segment files that stay open until the responses that use them are sent"),
     ("ottla_tickets_waiting",
         "Reads, writes and queries that wait for a partition"),
     // Tiered storage

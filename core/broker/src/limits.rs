@@ -202,13 +202,20 @@ pub const SHARE_REREADS: usize = 8;
 /// A cached fetch session that was idle this long may be replaced by any other.
 pub const SESSION_IDLE_MS: i64 = 120_000;
 
-/// The bytes from the tail caches in one response to a consumer; the rest is sent from files. It
-/// covers hundreds of partitions of a consumer that keeps up.
-pub const CONSUMER_CACHED_BYTES: Limit = Limit::new("cached bytes for a consumer", 256 << 10, 1);
+/// The records that a response to a consumer may have however scarce memory is. It covers hundreds
+/// of partitions of a consumer that keeps up, and usually fits in the socket's buffer.
+pub const MIN_RESPONSE_RECORD_BYTES: usize = 256 << 10;
 
-/// The same for a follower. Followers are few, and each file range costs a system call for which
-/// producers wait.
-pub const FOLLOWER_CACHED_BYTES: Limit = Limit::new("cached bytes for a follower", 2 << 20, 1);
+/// A response may have more, up to the spare response memory divided by this. Clients that do not
+/// read then leave some for the others.
+pub const SPARE_RESPONSE_SHARE: usize = 4;
+
+/// The records in a response to ShareFetch, which retains them while it waits, outside any pool.
+pub const SHARE_RESPONSE_RECORD_BYTES: usize = 1 << 20;
+
+/// The records in a response to a follower, which is outside the pool too. It is the default of
+/// `replica.fetch.response.max.bytes`.
+pub const FOLLOWER_RESPONSE_RECORD_BYTES: usize = 10 << 20;
 
 /// How long followers may take to fetch after an election. They must learn of it, and open or
 /// truncate their log.

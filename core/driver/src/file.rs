@@ -24,7 +24,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Buf, Bytes};
-use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch, WallMs, plant, shrink};
+use ottla_machine::{Dir, DiskOutput, Fault, Mode, Name, Op, Switch, WallMs, shrink};
 use smallvec::SmallVec;
 
 use crate::call::{Errno, Fd, FileCall, Lane, Opened};
@@ -454,7 +454,6 @@ impl OpenFile {
                 self.flight = Flight::Truncate { op, seq, len };
                 // The kernel drops complete folios unchanged, so emptying a file needs no eviction.
                 let evict = 0 < len && len < self.exposed && self.mode != Mode::Read;
-                plant!(self.switch, "sent-pages-truncated-in-place" => let evict = false);
                 let lane = if evict { Lane::Bulk } else { Lane::Inline };
                 let file = self.fd();
                 let call = FileCall::Ftruncate { file, len, evict };

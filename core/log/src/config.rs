@@ -54,13 +54,8 @@ pub struct LogConfig {
     pub timestamp_after_max_ms: i64,
     /// `compression.type`: the codec and its level, or `None` for `producer`.
     pub compression: Option<(Compression, Option<i32>)>,
-    /// Whether `produce.batch.validation` is `strict`, in which case every compressed batch is
-    /// decompressed and validated.
-    pub strict_validation: bool,
     /// Whether large batches are validated in jobs, because the node has CPUs to spare.
     pub validates_in_jobs: bool,
-    /// `log.verify.on.fetch`.
-    pub verify_on_fetch: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// Internal, set for the metadata log of a single-node quorum: each run of the process starts
@@ -108,9 +103,7 @@ impl Default for LogConfig {
             timestamp_before_max_ms: i64::MAX,
             timestamp_after_max_ms: 3_600_000,
             compression: None,
-            strict_validation: false,
             validates_in_jobs: false,
-            verify_on_fetch: false,
             producer_id_expiration_ms: 86_400_000,
             one_epoch_per_run: false,
             owner_checks_end: false,

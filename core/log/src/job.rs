@@ -69,8 +69,10 @@ impl Job for LogJob {
     type Product = LogProduct;
 
     fn cost(&self) -> usize {
-        let LogJob::Validate { records, .. } = self else {
-            return usize::MAX;
+        let records = match self {
+            LogJob::Validate { records, .. } => records,
+            LogJob::Verify(_, bytes) => return bytes.len(),
+            _ => return usize::MAX,
         };
         match Header::parse(records).and_then(|header| header.compression()) {
             Ok(Compression::None) => records.len(),

@@ -79,17 +79,16 @@ pub use header_repair::repair_header;
 pub use job::{LogJob, LogProduct};
 pub use log::Log;
 pub use messages::{
-    AppendRejection, Appended, Dirty, Found, LogEvent, LogPhase, Origin, Place, Prepared,
+    AppendRejection, Appended, Dirty, Extent, Found, LogEvent, LogPhase, Origin, Place, Prepared,
     ProducerView, Ready, RejectionKind, Slice, Start,
 };
 pub use open::Peers;
 pub use open::remote_state::RemoteState;
 pub use producer_state::ProducerEntry;
-pub use read::allowance::{CacheAllowance, FileRanges};
 pub use read::batch_range::{BatchRange, RangeRead};
 pub use read::blocks::{Absent, BlockKey, Blocks};
 pub use read::extract::{Extracted, ExtractedRecord, Selection};
-pub use scrub::{Audit, Fill, FillPart, Patched, SegmentFile, Unusable, Verification};
+pub use scrub::{Audit, Fill, FillPart, Patched, SegmentFile, Unusable, Verification, Verified};
 pub use segments::scan::{Scan, Scanned};
 pub use transactions::{BeginTransaction, EndTransaction, UncommittedMarkers};
 pub use verifier::{CorruptRange, Expectations, IntactBatch, Verifier};

@@ -14,7 +14,7 @@ pub const CLEAN_BYTES: Limit = Limit::new("bytes of a compaction's chunk", 1 << 
 /// all other syncs.
 pub const CLEANER_SYNC_BYTES: Limit = Limit::new("bytes of a compaction's sync", 1 << 20, 128);
 
-/// The size of a read that is verified: large enough to amortize a disk seek and a job.
+/// The size of a read of a segment's verification: large enough to amortize a disk seek and a job.
 pub const VERIFY_BYTES: Limit = Limit::new("bytes of a verified chunk", 1 << 20, 512);
 
 /// The unit in which a disk fails reads.
@@ -37,6 +37,9 @@ pub const BLOCK_BYTES: u32 = 16 << 10;
 /// even if each has its own batch.
 pub const RANGE_BATCHES: usize = 1024;
 
+/// A range read ends after this many bytes of undeliverable batches, which are verified too.
+pub const SKIPPED_BYTES: u64 = 1 << 20;
+
 /// The maximum size of one write, so that a backlog does not become one huge system call.
 pub const WRITE_BYTES: Limit = Limit::new("bytes of a write to a log", 8 << 20, 1);
 
@@ -47,20 +50,24 @@ pub const FIRST_ALLOCATION: Limit = Limit::new("first room of a segment", 16 << 
 pub const MAX_ALLOCATION: Limit = Limit::new("room of a segment", 8 << 20, 16 << 10);
 
 /// The size of a log's cache of recent batches, unless the owner trims it further. It covers the
-/// lag of readers that keep up; slower readers are served from the page cache.
-pub const CACHE_BYTES: Limit = Limit::new("bytes of a tail", 128 << 10, 1);
+/// lag of readers that keep up: a producer's five requests in flight, of 1 MiB each. Slower readers
+/// cost a read of the file and a checksum.
+pub const CACHE_BYTES: Limit = Limit::new("bytes of a tail", 8 << 20, 1);
 
-/// A read of up to this size continues from a sealed segment into the next, if it is all in memory.
-pub const ROLLED_TAIL_BYTES: Limit = Limit::new("bytes of a read across a roll", 4 << 10, 1);
+/// Beyond this size, the cache drops the batches that were appended [`CACHE_MS`] before its newest.
+/// A log with little traffic thus needs little memory.
+pub const QUIET_CACHE_BYTES: usize = 128 << 10;
+
+/// The lag in milliseconds up to which a reader counts as keeping up.
+pub const CACHE_MS: i64 = 2_000;
 
 /// Small batches share buffers of up to this size, so that they form one allocation and one part of
-/// a response. It is a fraction of [`CACHE_BYTES`], because the cache frees only whole buffers.
+/// a response. It is a fraction of [`QUIET_CACHE_BYTES`], because the cache frees only whole
+/// buffers.
 pub const SHARED_BUFFER_BYTES: Limit = Limit::new("bytes of a shared buffer", 32 << 10, 1);
 
-/// Batches of at least this size are not cached in memory after they are written. In measurements,
-/// sending from the page cache costs the same as sending from memory at 4 KiB, and a third less at
-/// 16 KiB. It also saves a copy, and lets the receive buffer be reused while it is still in the CPU
-/// cache. The limit includes the Java producer's full batches, which are just below 16 KiB.
+/// A batch of at least this size is written from its request's buffer, and copied for the cache only
+/// afterwards. A slow disk then does not double the memory of the requests that wait for it.
 pub const LARGE_BATCH: Limit = Limit::new("a large batch", 8 << 10, 1);
 
 /// The validation work, in checksummed bytes, from which a job is cheaper for the broker thread
@@ -107,13 +114,6 @@ pub const EXTRACTED_BYTES: usize = 1 << 20;
 
 /// The decompression limit for small batches, to which the ratio does not apply.
 pub const MIN_DECOMPRESSION_LIMIT: usize = DECOMPRESSION_RATIO << 20;
-
-/// The maximum difference, in milliseconds, between a compressed batch's maximum timestamp and the
-/// broker's clock for the header to be trusted without decompression.
-///
-/// It exceeds the normal delivery time of a batch, so few batches are decompressed. It is also
-/// small enough that a lookup by time is nearly accurate for a record that the header ignores.
-pub const TRUSTED_TIMESTAMP_MS: u64 = 10_000;
 
 /// The number of recent batches per producer used to detect duplicates. It matches Kafka and the
 /// clients' limit on in-flight requests.

@@ -1,5 +1,7 @@
 //! The types that a log and its owner exchange.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ottla_machine::{Dir, Fault, File, Name, Names, Offset, Owner, Parts, ProducerId};
 use ottla_record::Header;
@@ -228,6 +230,18 @@ pub enum Prepared {
     Job(crate::LogJob),
 }
 
+/// The bytes of a segment on which the result of a read depends. The caller must not use the result
+/// until it has verified them with [`crate::Log::verify_read`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Extent {
+    /// The segment's file.
+    pub file: File,
+    /// The positions in it, from the start of a batch on.
+    pub bytes: Range<u64>,
+    /// The base offset of that batch if no gap precedes it.
+    pub(crate) expected: Offset,
+}
+
 /// The result of a read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slice {
@@ -235,11 +249,8 @@ pub struct Slice {
     pub parts: Parts,
     /// The offset for the next read, which follows the last batch known to be complete in `parts`.
     pub next: Offset,
-    /// The same data as file ranges, if it comes from the cache.
-    pub ranges: crate::FileRanges,
-    /// Whether the first batch starts after the requested offset although the log is not compacted.
-    /// It once was, or the base offset is corrupt.
-    pub follows_gap: bool,
+    /// Present if the data is a file range.
+    pub extent: Option<Extent>,
     /// If the data continues after `next`: its segment's base offset, and its end position there.
     pub(crate) unparsed_end: Option<(i64, u64)>,
 }

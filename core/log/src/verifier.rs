@@ -210,11 +210,13 @@ impl Verifier {
         self
     }
 
-    /// Restricts the verification to the result of a read at the offset `from`.
-    pub(crate) fn within(mut self, bytes: Range<u64>, from: Offset) -> Verifier {
+    /// Restricts the verification to these bytes, whose first batch starts at the offset `expected`
+    /// unless it follows a gap. They are requested in one read.
+    pub(crate) fn within(mut self, bytes: Range<u64>, expected: Offset) -> Verifier {
+        self.chunk_bytes = (bytes.end - bytes.start) as usize + HEADER_LEN;
         self.position = bytes.start;
         self.until = Some(bytes.end);
-        self.expected = from.0;
+        self.expected = expected.0;
         self
     }
 

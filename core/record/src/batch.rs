@@ -130,19 +130,11 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Validates a produced batch as far as a leader can without decompressing it. The batch must
-    /// have at least one record, and its record count must match its offset range. Uncompressed
-    /// records must also be complete and have consecutive offsets.
-    pub fn check_shallow(&self) -> Result<(), Malformed> {
-        self.check_count()?;
-        match self.header.compression()? {
-            Compression::None => self.walk(self.payload(), true).map(drop),
-            _ => Ok(()),
-        }
-    }
-
-    /// Like `check_shallow`, but also validates compressed records, decompressing at most `limit`
-    /// bytes. An error found within the limit takes precedence over `TooLarge`.
+    /// Validates a produced batch. It must have at least one record, and as many as its offset range
+    /// has offsets. The records must be complete, consecutive and readable by every client.
+    ///
+    /// Decompresses at most `limit` bytes. An error found within the limit takes precedence over
+    /// `TooLarge`.
     pub fn survey(&self, limit: usize) -> Result<Survey, Malformed> {
         self.check_count()?;
         match self.header.compression()? {
@@ -185,6 +177,7 @@ impl<'a> Batch<'a> {
             if record.offset_delta != expected {
                 return Err(Malformed::Offsets);
             }
+            record.check_readable()?;
             if record.key.is_none() && survey.first_without_key.is_none() {
                 survey.first_without_key = Some(expected);
             }

@@ -92,6 +92,18 @@ pub fn decompress(
     }
 }
 
+/// Whether every client can decompress `compressed`, which has been decompressed to `size` bytes.
+/// Each format has valid forms that the decoder of some client rejects, or reads only in part.
+pub fn is_portable(codec: Compression, compressed: &[u8], size: usize) -> bool {
+    match codec {
+        Compression::None => true,
+        Compression::Gzip => gzip::is_portable(compressed, size),
+        Compression::Snappy => snappy::is_portable(compressed),
+        Compression::Lz4 => lz4::is_portable(compressed) == Ok(true),
+        Compression::Zstd => zstd::is_portable(compressed),
+    }
+}
+
 /// The output of decompression with a size limit.
 pub(crate) enum Decompressed {
     /// The complete output.

@@ -31,8 +31,8 @@ impl<'a> Cursor<'a> {
 
     /// Reads a 32-bit zigzag varint.
     pub(crate) fn varint(&mut self) -> Result<i32, Malformed> {
-        // Bits past the 32nd are dropped, as the Java reader drops them.
-        let raw = self.unsigned(VARINT_LEN)? as u32;
+        // Java drops the bits past the 32nd, and other clients do not, so they would disagree.
+        let raw = u32::try_from(self.unsigned(VARINT_LEN)?).map_err(|_| Malformed::Varint)?;
         Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
     }
 

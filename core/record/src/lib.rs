@@ -53,7 +53,7 @@ mod rewrite;
 
 pub use batch::{Batch, Batches, Stream, Survey};
 pub use builder::{Builder, BuilderSettings};
-pub use compression::{Compression, compress, decompress};
+pub use compression::{Compression, compress, decompress, is_portable};
 pub use control::{
     ABORT, COMMIT, KRAFT_VERSION, KRAFT_VOTERS, LEADER_CHANGE, SNAPSHOT_FOOTER, SNAPSHOT_HEADER,
     control_batch, control_key, control_kind, end_transaction_epoch, end_transaction_value,

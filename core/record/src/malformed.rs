@@ -22,6 +22,10 @@ pub enum Malformed {
     Varint,
     /// The length fields of a record are inconsistent.
     Record,
+    /// The highest bit of a record's attributes is set.
+    Attributes,
+    /// The key of a record's header is not UTF-8.
+    HeaderKey,
     /// The record count does not match the records.
     Count,
     /// The offset deltas are not consecutive from 0 to the last offset delta.
@@ -49,6 +53,8 @@ impl fmt::Display for Malformed {
             Malformed::Codec(codec) => write!(f, "unknown compression codec {codec}"),
             Malformed::Varint => f.write_str("a varint is too long"),
             Malformed::Record => f.write_str("a record has inconsistent length fields"),
+            Malformed::Attributes => f.write_str("a record has invalid attributes"),
+            Malformed::HeaderKey => f.write_str("the key of a record's header is not UTF-8"),
             Malformed::Count => f.write_str("the record count does not match the records"),
             Malformed::Offsets => f.write_str("the offset deltas are not consecutive"),
             Malformed::Decompression => f.write_str("the records cannot be decompressed"),

@@ -164,6 +164,7 @@ pub struct Record<'a> {
     pub key: Option<&'a [u8]>,
     /// The value. In a compacted topic, a null value is a tombstone.
     pub value: Option<&'a [u8]>,
+    attributes: u8,
     headers: Headers<'a>,
 }
 
@@ -181,8 +182,7 @@ impl<'a> Record<'a> {
     }
 
     fn parse_body(body: &mut Cursor<'a>) -> Result<Record<'a>, Malformed> {
-        // Skip the attributes, which have no defined bits.
-        body.byte()?;
+        let attributes = body.byte()?;
         let timestamp_delta = body.varlong()?;
         let offset_delta = body.varint()?;
         let key = body.nullable()?;
@@ -200,8 +200,21 @@ impl<'a> Record<'a> {
             timestamp_delta,
             key,
             value,
+            attributes,
             headers,
         })
+    }
+
+    /// Rejects a record that Java reads, but that kafka-python cannot get past.
+    pub(crate) fn check_readable(&self) -> Result<(), Malformed> {
+        // The attributes have no defined bits, and kafka-python reads them as a varint.
+        if 0x80 <= self.attributes {
+            return Err(Malformed::Attributes);
+        }
+        match self.headers().all(|it| str::from_utf8(it.key).is_ok()) {
+            true => Ok(()),
+            false => Err(Malformed::HeaderKey),
+        }
     }
 
     /// The headers in their original order, including duplicates and null values.
@@ -213,7 +226,7 @@ impl<'a> Record<'a> {
 /// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
-    /// The key. It is UTF-8 by convention, but may contain any bytes.
+    /// The key. It is UTF-8 in a validated batch, but Kafka stores any bytes.
     pub key: &'a [u8],
     /// The value. A null value is distinct from an empty one.
     pub value: Option<&'a [u8]>,

@@ -46,8 +46,7 @@
 //!   file affects only that partition.
 //! - A settle visits only dirty partitions, and a bounded number of them.
 //! - A directory is never removed unless it certainly belongs to a deleted topic.
-//! - A file is closed only when no pending response uses a read that started before the log
-//!   released the file (`files_to_close`).
+//! - A reader gets only batches from the tail cache, or the very bytes that were verified for it.
 #![forbid(unsafe_code)]
 #![deny(clippy::self_named_module_files)]
 
@@ -79,7 +78,6 @@ use lifecycle::opener::Opener;
 use lifecycle::shutdown::ShardShutdown;
 use lifecycle::startup_report::StartupReport;
 use log_dirs::disk_space::DiskSpace;
-use log_dirs::files_to_close::FilesToClose;
 use log_dirs::journals::Journals;
 pub use log_dirs::log_dir::DirectoryName;
 use log_dirs::log_dir::LogDirs;
@@ -152,7 +150,8 @@ pub struct Shard {
     disk_space: DiskSpace,
     extractions: Extractions,
     fetchers: Fetchers,
-    files_to_close: FilesToClose,
+    /// The files that logs have released in this turn.
+    files_to_close: Vec<ottla_machine::File>,
     isr: IsrTracker,
     journals: Journals,
     opener: Opener,
@@ -193,7 +192,7 @@ impl Default for Shard {
             disk_space: DiskSpace::default(),
             extractions: Extractions::default(),
             fetchers: Fetchers::default(),
-            files_to_close: FilesToClose::default(),
+            files_to_close: Vec::new(),
             isr: IsrTracker::default(),
             journals: Journals::default(),
             opener: Opener::default(),
@@ -294,10 +293,8 @@ impl Shard {
                 self.on_fetched(now, leader, number, fetched, fx);
             }
             ShardCommand::RepairFetched(records) => self.on_repair_fetched(now, records, fx),
-            ShardCommand::Unreadable(file) => self.on_unreadable(file),
             ShardCommand::Delivered(delivered) => self.on_delivered(delivered),
             ShardCommand::Forget(ticket) => self.tickets.forget(ticket),
-            ShardCommand::ReadsSince(oldest) => self.close_files(oldest, fx),
             ShardCommand::Stop => self.stop(fx),
         }
     }
@@ -386,10 +383,7 @@ impl Shard {
                     self.fetchers.on_space(at);
                 }
             }
-            OpKind::CoordinatorRead => self
-                .coordinator_host()
-                .on_file_read(now, op.seq, result, fx),
-            OpKind::Extraction => self.extractions.on_file_read(op.seq, result, fx),
+            OpKind::Extraction | OpKind::Tiering => unreachable!("it reads through a query"),
             OpKind::VerifiedRead(dir) => self.on_verified_read_done(now, (dir, op.seq), result, fx),
             OpKind::Scrub(_) | OpKind::Repair(_) if !self.is_running() => {}
             OpKind::Scrub(_) => {
@@ -401,7 +395,6 @@ impl Shard {
                 self.on_repair_action(now, action, fx);
                 self.reopen_truncated();
             }
-            OpKind::Tiering => self.on_upload_read(op.seq, result, fx),
             OpKind::Close => {}
             OpKind::SetAside => lifecycle::opener::report_set_aside(result.err(), fx),
             OpKind::Relocation => {
@@ -505,7 +498,6 @@ impl Machine for Shard {
                 "ottla_syncs_in_flight",
                 self.operations.in_flight(OpKind::Sync),
             ),
-            ("ottla_files_let_go", self.files_to_close.len()),
             ("ottla_log_dirs_full", full),
         ] {
             out.gauge(name, &[], i64::try_from(value).unwrap_or(i64::MAX));

@@ -163,8 +163,11 @@ pub const SCRUB_PAUSE: Duration = Duration::from_secs(1);
 /// A fruitless verification or audit is followed by a pause this many times as long.
 pub const RETRY_PAUSE_FACTOR: u32 = 10;
 
-/// The file ranges of a log directory that are verified concurrently. Each holds a chunk.
+/// The file ranges of a log directory that are verified concurrently. Each holds its bytes.
 pub const VERIFIED_READS: usize = 8;
+
+/// The size from which such a range is verified in a job. A smaller one costs less than a wakeup.
+pub const VERIFY_JOB_BYTES: Limit = Limit::new("bytes verified in a job", 32 << 10, 1);
 
 /// The backoff after the first attempt of a repair, and the interval at which incidents are
 /// checked.

@@ -16,10 +16,9 @@ use bytes::Bytes;
 use ottla_coordinator as group;
 use ottla_coordinator::{share, transaction};
 pub use ottla_log::{
-    BatchRange, CacheAllowance, EndTransaction, Extracted, ExtractedRecord, FileRanges,
-    ProducerEntry, RangeRead, Selection,
+    BatchRange, EndTransaction, Extracted, ExtractedRecord, ProducerEntry, RangeRead, Selection,
 };
-use ottla_machine::{Dir, File, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
+use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_record::{Header, crc32c, sequence_after};
@@ -71,8 +70,6 @@ pub enum ShardCommand {
     Fetched(NodeId, u64, Option<Vec<Fetched>>),
     /// The response to the last [`ShardReply::RepairFetch`].
     RepairFetched(RepairResponse),
-    /// A range of this file could not be sent, because reading it failed.
-    Unreadable(File),
     /// The outcome of the ISR proposal made in this leader epoch.
     Altered(PartitionId, LeaderEpoch, IsrOutcome),
     /// A fetch response has carried records to a consumer. Only metrics depend on this.
@@ -84,9 +81,6 @@ pub enum ShardCommand {
     FollowerFetched(u32),
     /// Cancels the wait for this ticket.
     Forget(Ticket),
-    /// No pending response uses a read from before this time, so files released earlier can be
-    /// closed.
-    ReadsSince(Time),
     /// Runs retention and offset expiration now.
     Upkeep,
     /// A log directory has stalled (`true`), or makes progress again.
@@ -131,8 +125,6 @@ pub struct Start {
     pub flush_on_ack: bool,
     /// `log.flush.journal.max.bytes`. An existing journal is replayed even if this is 0.
     pub journal_bytes: usize,
-    /// `produce.batch.validation=strict`: compressed batches are decompressed and validated.
-    pub strict_validation: bool,
     /// `log.flush.offset.checkpoint.interval.ms`: how often checkpoints are written, milliseconds.
     pub checkpoint_interval_ms: i64,
     /// `producer.id.expiration.ms`.
@@ -678,12 +670,10 @@ pub struct ReadAnswer {
     pub available: usize,
     /// The offset after the returned records.
     pub next: Offset,
-    /// Whether visible records follow `next`. In a file range, that ends the first batch.
+    /// Whether visible records follow `next`. In a read of a file, that ends the first batch.
     pub has_more: bool,
-    /// Record batches. The last one may be incomplete.
+    /// Verified record batches, in memory. The last one may be incomplete.
     pub records: Parts,
-    /// The same batches as file ranges, if they come from the tail cache.
-    pub ranges: FileRanges,
 }
 
 /// An error response.

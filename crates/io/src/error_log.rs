@@ -68,11 +68,6 @@ impl ErrorLog {
         }
     }
 
-    pub(crate) fn warn(&mut self, text: String) {
-        let level = Level::Warn;
-        self.notes.push_back(Note { level, text });
-    }
-
     pub(crate) fn take(&mut self) -> Option<Note> {
         self.notes.pop_front()
     }

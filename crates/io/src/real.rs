@@ -61,7 +61,7 @@ impl RealFiles {
     /// Opens the log directories, which must exist. The threads' names start with `name`.
     pub fn open(name: &str, dirs: Vec<(Dir, PathBuf)>) -> io::Result<RealFiles> {
         let completions = Arc::new(Completions::default());
-        let (mut roots, mut error_log) = (BTreeMap::new(), ErrorLog::default());
+        let mut roots = BTreeMap::new();
         for (dir, path) in dirs {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
             let descriptor = fs::open(&path, flags, fs::Mode::empty()).map_err(|os| {
@@ -71,13 +71,6 @@ impl RealFiles {
                 )
             })?;
             let at = Arc::new(LogDir::new(descriptor));
-            if let Err(why) = &at.zero_copy {
-                error_log.warn(format!(
-                    "cannot test direct I/O in {}: {why}. Fetches use more CPU without sendfile; \
-                     fix the cause and restart the node to enable it",
-                    path.display()
-                ));
-            }
             let root = Root {
                 dir: at.clone(),
                 lanes: Lanes::new(name, at, completions.clone()),
@@ -92,7 +85,7 @@ impl RealFiles {
             unwritten: Unwritten::default(),
             completions,
             made: Vec::new(),
-            error_log,
+            error_log: ErrorLog::default(),
             are_scarce: false,
             waiting: BTreeSet::new(),
             probe: io::pipe()?.0,

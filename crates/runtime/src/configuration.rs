@@ -339,7 +339,7 @@ fn is_misspelled_security(key: &str, setting: &Setting) -> bool {
 /// Keys that are not in the catalog and only cause a warning.
 #[derive(Default)]
 struct UnknownKeys {
-    /// Keys that Kafka has removed, by release and advice.
+    /// Keys that have been removed, by release and advice.
     removed: BTreeMap<(&'static str, &'static str), Vec<String>>,
     unknown: Vec<String>,
 }
@@ -360,24 +360,21 @@ impl UnknownKeys {
         let named = format!("{key} ({})", setting.source);
         if removal.sets_address && !is_shared {
             return Some(format!(
-                "{named} was removed in Kafka {}: {}",
-                removal.since, removal.advice
+                "{named} was removed {}: {}",
+                removal.when, removal.advice
             ));
         }
         let alike = self
             .removed
-            .entry((removal.since, removal.advice))
+            .entry((removal.when, removal.advice))
             .or_default();
         alike.push(named);
         None
     }
 
     fn warnings(self) -> impl Iterator<Item = String> {
-        let removed = self.removed.into_iter().map(|((since, advice), keys)| {
-            format!(
-                "ignored {}, removed in Kafka {since}: {advice}",
-                keys.join(", ")
-            )
+        let removed = self.removed.into_iter().map(|((when, advice), keys)| {
+            format!("ignored {}, removed {when}: {advice}", keys.join(", "))
         });
         removed.chain(self.unknown)
     }

@@ -220,6 +220,21 @@ fn variables_of_kafkas_images_are_settings() {
 }
 
 #[test]
+fn removed_ottla_settings_are_ignored_with_a_warning() {
+    for line in [
+        "produce.batch.validation=strict",
+        "log.verify.on.fetch=true",
+    ] {
+        let warnings = properties(line, &[]).unwrap().warnings;
+        let advice = "(server.properties line 1), removed after Ottla 0.4.0: delete it";
+        assert!(
+            warnings.iter().any(|it| it.contains(advice)),
+            "{warnings:?}"
+        );
+    }
+}
+
+#[test]
 fn removed_kafka_settings_are_reported_with_advice() {
     let file = "broker.id=0\nzookeeper.connect=a:2181\nzookeeper.set.acl=true\ninter.broker.protocol.version=2.8\n";
     let found = properties(file, &[]).unwrap();

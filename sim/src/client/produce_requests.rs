@@ -166,7 +166,12 @@ impl Client {
             Intent::Gap => batch.wrong = Some(Wrong::Gap),
             Intent::Corrupt => {
                 batch.wrong = Some(Wrong::Corrupt);
-                bytes = batch::corrupted(&bytes, &mut task.stream);
+                // With a right checksum, a later batch with its sequence would make it a duplicate.
+                bytes = match recipe.producer.is_none() && task.op.is_multiple_of(2) {
+                    true => batch::malformed(&bytes, &mut task.stream),
+                    false => batch::corrupted(&bytes, &mut task.stream),
+                };
+                batch.bytes = bytes.len();
             }
             Intent::Valid | Intent::Duplicate => {}
         }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_record::{
-    ABORT, Batch as View, Builder, BuilderSettings, COMMIT, Compression, Malformed, NO_TIMESTAMP,
-    RecordHeader, control_kind,
+    ABORT, Batch as View, Builder, BuilderSettings, COMMIT, Compression, HEADER_LEN, Malformed,
+    NO_TIMESTAMP, RecordHeader, compress, control_kind, crc32c,
 };
 
 use crate::draw::{Domain, Draw, Stream, mix};
@@ -287,6 +287,35 @@ pub(crate) fn corrupted(bytes: &Bytes, stream: &mut Stream) -> Bytes {
     let at = stream.within(17, bytes.len() as u64 - 1) as usize;
     bytes[at] ^= 1 << stream.below(8);
     Bytes::from(bytes)
+}
+
+/// Gives an uncompressed batch any codec, and records that no consumer can read. Its checksum is
+/// right.
+pub(crate) fn malformed(bytes: &[u8], stream: &mut Stream) -> Bytes {
+    const CHECKSUMMED: usize = 21;
+    let view = View::parse(bytes).expect("the batch is valid");
+    let (mut header, codec) = (*view.header(), *stream.pick(&Compression::ALL));
+    let mut payload = compress(codec, None, view.payload());
+    match stream.below(4) {
+        0 => payload.truncate(stream.below(payload.len() as u64) as usize),
+        1 => payload.extend_from_slice(b"trailing"),
+        2 => {
+            header.records_count += 1;
+            header.last_offset_delta += 1;
+        }
+        _ => {
+            // The offset deltas start again in the middle.
+            payload = compress(codec, None, &view.payload().repeat(2));
+            header.records_count *= 2;
+            header.last_offset_delta = header.records_count - 1;
+        }
+    }
+    header.attributes |= codec.bits();
+    header.batch_length += payload.len() as i32 - view.payload().len() as i32;
+    let mut batch = [&header.to_bytes()[..], &payload].concat();
+    header.crc = crc32c(&batch[CHECKSUMMED..]);
+    batch[..HEADER_LEN].copy_from_slice(&header.to_bytes());
+    batch.into()
 }
 
 /// The ids of the real client's records, which carry none. Their contents are unique, but the

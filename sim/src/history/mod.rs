@@ -74,7 +74,7 @@ pub struct Key {
 /// A deliberate defect of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wrong {
-    /// Its CRC does not match.
+    /// Its CRC does not match, or its records are malformed.
     Corrupt,
     /// Its sequence leaves a gap.
     Gap,

@@ -310,7 +310,7 @@ pub enum Operation {
     SequenceGap {
         place: Place,
     },
-    /// Sends a corrupt batch, which the broker must reject.
+    /// Sends a corrupt or malformed batch, which the broker must reject.
     CorruptBatch {
         place: Place,
     },

@@ -47,10 +47,11 @@ pub(super) fn script(seed: u64) -> Script {
         )
     });
     add_to_replicas(&mut stream, 10, &mut script);
-    if stream.one_in(4) {
+    if stream.coin() {
+        // The cache would hide the corruption of recent records from their readers.
         script
             .settings
-            .insert("log.verify.on.fetch".into(), "true".into());
+            .insert("log.tail.cache.bytes".into(), "0".into());
     }
     if !stream.one_in(4) {
         // Most cluster seeds never roll, and recovery itself checks the active segment.

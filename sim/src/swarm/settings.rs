@@ -68,7 +68,8 @@ pub fn settings(stream: &mut Stream) -> BTreeMap<String, String> {
         settings.set("log.message.timestamp.type", "LogAppendTime");
     }
     if stream.one_in(4) {
-        settings.set("produce.batch.validation", "strict");
+        // Most runs write so little that no read would go to a file.
+        settings.set("log.tail.cache.bytes", "4096");
     }
     if stream.one_in(8) {
         settings.set("auto.create.topics.enable", "false");

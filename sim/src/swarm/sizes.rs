@@ -7,7 +7,7 @@ use super::cluster::{Focus, STARTUP, add_client};
 use crate::draw::Stream;
 use crate::script::{ClientScript, Operation, Place, Script};
 
-/// Sizes at which the broker handles a batch differently: in its tail cache, as a file range, in
+/// Sizes at which the broker handles a batch differently: in a shared buffer or its own, in
 /// one read or several, and the default limit.
 const THRESHOLDS: [u64; 6] = [4 << 10, 8 << 10, 16 << 10, 64 << 10, 256 << 10, 1_048_588];
 /// The most bytes that a run adds to its batches. Each is copied many times.

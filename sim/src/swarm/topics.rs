@@ -364,7 +364,7 @@ fn limit_retention(stream: &mut Stream, may_grow_segments: bool, settings: &mut 
     let large = LARGE_BATCH_BYTES.1;
     let kind = stream.below(8);
     if kind == 0 && may_grow_segments {
-        // Each segment holds a few batches that are too large for the tail cache.
+        // Each segment holds a few batches that are too large to share a buffer.
         settings.set(SEGMENT_BYTES, stream.size(large, 4 * large));
         settings.set("retention.bytes", stream.size(large, 8 * large));
         return;

@@ -13,7 +13,6 @@ use crate::environment::node_config;
 use crate::history::fault_log::Entry;
 use crate::history::{Death, Seen};
 use crate::ids::Partition;
-use crate::oracle::storage::sent_bytes;
 use crate::oracle::{DiskRetries, Verdict, Violation, step_budget};
 use crate::readers::observer::{ClusterEvent, FollowerState, ReplicaState};
 use crate::readers::on_disk;
@@ -249,8 +248,7 @@ impl World {
             let what = format!("node {id} panicked: {what}");
             return self.fail(Violation::new("panic", what));
         }
-        let media = &self.env.nodes[index(id)].media;
-        if let Err(violation) = verdict.and_then(|()| sent_bytes::check(media)) {
+        if let Err(violation) = verdict {
             return self.fail(violation);
         }
         for note in &turned.notes {

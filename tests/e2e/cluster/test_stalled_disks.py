@@ -97,7 +97,8 @@ def running(directory: Path, count: int, dirs=("data",)) -> Iterator[Cluster]:
 
 
 def test_broker_thread_makes_no_blocking_file_call_with_one_cpu(own) -> None:
-    node = own(kind=Ottla, arguments=["--log", "debug"], wrapper=["taskset", "-c", str(min(os.sched_getaffinity(0)))]).start()
+    one_cpu = ["taskset", "-c", str(min(os.sched_getaffinity(0)))]
+    node = own(kind=Ottla, arguments=["--log", "debug"], wrapper=one_cpu, settings={"log.tail.cache.bytes": "0"}).start()
     with traced(node, "-y", "-p", broker_thread(node)) as trace, node.connect() as raw:
         raw.create("t", segment_bytes=1 << 20)
         for size in (10, 700_000, 700_000, 10):
@@ -105,9 +106,8 @@ def test_broker_thread_makes_no_blocking_file_call_with_one_cpu(own) -> None:
         assert len(raw.records("t")) == 4
         raw.ask("DeleteTopics", 5, topic_names=["t"], timeout_ms=10_000)
         wait_until(lambda: not list(node.data.glob("t-0*")), "the deletion")
-    lines = [it for it in trace.read_text().splitlines() if str(node.directory) in it and "RWF_NOWAIT" not in it]
-    # The mapping is for mincore, which finds a range in the page cache unless it was just written.
-    assert {it.split("(")[0] for it in lines} - {"mmap"} in ({"sendfile"}, {"pread64"})
+    lines = [it for it in trace.read_text().splitlines() if str(node.directory) in it]
+    assert lines and all("RWF_NOWAIT" in it for it in lines), lines
 
 
 def test_liveness_probe_fails_while_the_broker_thread_hangs(own) -> None:

@@ -360,7 +360,7 @@ def test_names_that_are_paths(broker, raw, bad):
 
 def test_decompression_bombs(own):
     """A small compressed batch that unpacks to 300 MB may not cost 300 MB."""
-    node = own(settings={} if brokers.APACHE else {"produce.batch.validation": "strict"}).start()
+    node = own().start()
     with Connection(node.address, 60) as raw:
         raw.create("bomb")
         good = bytearray(batch([b"x"], codec=1))

@@ -103,13 +103,9 @@ def test_null_records_are_refused(raw, topic):
 
 @pytest.mark.parametrize("codec", [wire.GZIP, wire.SNAPPY, wire.LZ4, wire.ZSTD])
 @pytest.mark.parametrize("lie", [{"count": 3}, {"last_offset_delta": 5}])
-def test_compressed_batches_that_lie(own, codec, lie):
-    # `strict` is what Kafka does always; our default trusts the header of a compressed batch
-    node = own(settings={} if brokers.APACHE else {"produce.batch.validation": "strict"}).start()
-    with Connection(node.address) as raw:
-        raw.create("lies")
-        assert raw.produce("lies", batch([b"one", b"two"], codec=codec, **lie)).error_code == 87
-        assert raw.produce("lies", batch([b"one", b"two"], codec=codec)).error_code == 0
+def test_compressed_batches_that_lie(raw, topic, codec, lie):
+    assert raw.produce(topic, batch([b"one", b"two"], codec=codec, **lie)).error_code == 87
+    assert raw.produce(topic, batch([b"one", b"two"], codec=codec)).error_code == 0
 
 
 def test_too_large(raw, name):

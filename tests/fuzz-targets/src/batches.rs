@@ -34,8 +34,8 @@ fn check_batch(batch: &Batch<'_>) {
         header.last_sequence(),
     );
     let survey = batch.survey(LIMIT);
-    if survey.is_ok() {
-        assert_eq!(batch.check_shallow(), Ok(()));
+    if let (Ok(survey), Ok(codec)) = (survey, header.compression()) {
+        let _ = ottla_record::is_portable(codec, batch.payload(), survey.unpacked);
     }
     if let Ok(records) = batch.records(LIMIT) {
         let walked = records.iter().take_while(Result::is_ok).flatten();

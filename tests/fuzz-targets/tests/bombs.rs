@@ -30,7 +30,7 @@ static ZEROS: [u8; BLOCK] = [0; BLOCK];
 const BLOCK: usize = 64 << 10;
 
 /// Every path that decompresses.
-const PATHS: [&str; 5] = ["decompress", "read", "strict", "plain", "recompress"];
+const PATHS: [&str; 5] = ["decompress", "read", "validate", "plain", "recompress"];
 
 /// Builds a batch with one record of about `unpacked` bytes, at the codec's best ratio. The record
 /// is truncated if the batch would exceed 1 MiB.
@@ -178,10 +178,7 @@ fn measured(path: &str, batch: Bytes) -> bool {
             let codec = Header::parse(&batch).and_then(|header| header.compression());
             let is_zstd = codec == Ok(Compression::Zstd);
             let config = match path {
-                "strict" => LogConfig {
-                    strict_validation: true,
-                    ..LogConfig::default()
-                },
+                "validate" => LogConfig::default(),
                 "plain" => wanted(Compression::None),
                 _ if is_zstd => wanted(Compression::Gzip),
                 _ => wanted(Compression::Zstd),

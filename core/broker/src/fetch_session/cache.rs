@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_controller::limits::TOPIC_NAME;
-use ottla_machine::{Switch, Time};
+use ottla_machine::Time;
 use ottla_shard::{PartitionId, WatchKey};
 use slab::Slab;
 
@@ -25,7 +25,7 @@ impl Fetch {
 }
 
 impl Session {
-    pub(super) fn new(now: Time, fetch: &Fetch, switch: Switch) -> Session {
+    pub(super) fn new(now: Time, fetch: &Fetch) -> Session {
         let mut session = Session {
             id: 0,
             epoch: 0,
@@ -40,7 +40,6 @@ impl Session {
             ready: VecDeque::new(),
             round: None,
             generation: 0,
-            switch,
         };
         session.watch_for(fetch);
         session
@@ -210,6 +209,7 @@ impl Sessions {
     pub(super) fn remove(&mut self, index: u32) -> Option<ApiCall> {
         let session = self.sessions.try_remove(index as usize)?;
         let generation = session.generation;
+        self.claimed_bytes -= session.claimed_bytes();
         if self.ids.get(&session.id) == Some(&index) {
             self.ids.remove(&session.id);
             self.partitions -= session.slots.len();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts};
 use ottla_protocol::{ErrorCode, Uuid};
-use ottla_shard::{CacheAllowance, Isolation, PartitionId, Read, ReadAnswer, Source, WatchKey};
+use ottla_shard::{Isolation, PartitionId, Read, ReadAnswer, Source, WatchKey};
 
 /// Identifies a topic in a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -170,12 +170,7 @@ impl Interest {
 
     /// Stores a read's result, of which at most `room` bytes fit. Returns whether the fetch must
     /// complete immediately.
-    pub fn on_read(
-        &mut self,
-        answer: ReadAnswer,
-        room: Option<usize>,
-        allowance: &mut CacheAllowance,
-    ) -> bool {
+    pub fn on_read(&mut self, answer: ReadAnswer, room: Option<usize>) -> bool {
         self.seen = SeenOffsets {
             high_watermark: answer.high_watermark.0,
             last_stable_offset: answer.last_stable_offset.0,
@@ -189,7 +184,7 @@ impl Interest {
             records: if held_back {
                 Parts::default()
             } else {
-                allowance.admit(answer.records, answer.ranges)
+                answer.records
             },
             next: answer.next,
             is_shortened: answer.has_more && room.is_some_and(|it| it < self.wanted.max_bytes),

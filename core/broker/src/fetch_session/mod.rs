@@ -23,7 +23,8 @@
 //! - No lost wakeup: a partition is in the ready queue, is being read, or has a watch from a read
 //!   that reached its end.
 //! - Size limit: a response holds at most `max_bytes`, but always includes its first batch.
-//! - Full reads: only its own limit and the records in the response shorten a partition's read.
+//! - Bounded memory: beyond a small size, consumers' rounds together take only spare response memory.
+//! - Full reads: only these limits and the records in the response shorten a partition's read.
 //! - Fairness: partitions that returned data move to the back of the queue, and those that did not
 //!   fit, or got only the rest of the response, stay at the front, so none starves. Kafka moves the
 //!   latter to the back too.
@@ -53,7 +54,7 @@ use crate::request::timeline::FetchTimes;
 pub(crate) use interest::{Interest, PartitionFetch, ReadOutcome, TopicKey};
 use ottla_shard::{Answer, Isolation, PartitionId, ShardCommand, WatchKey};
 use round::FetchProgress;
-pub(crate) use round::FetchStatus;
+pub(crate) use round::{FetchStatus, ReadBudget, record_allowance};
 
 /// A fetch request, decoded.
 #[derive(Clone, Debug)]
@@ -101,7 +102,6 @@ struct Session {
     round: Option<FetchProgress>,
     /// Distinguishes the sessions that have used the same index.
     generation: u32,
-    switch: Switch,
 }
 
 /// All sessions.
@@ -114,6 +114,8 @@ pub(crate) struct Sessions {
     most: usize,
     partitions: usize,
     partition_limit: usize,
+    /// The sum of [`Session::claimed_bytes`].
+    claimed_bytes: usize,
     rng: Rng,
     deadlines: Timers<u32>,
     active: VecDeque<u32>,
@@ -143,6 +145,7 @@ impl Sessions {
             most: config.max_incremental_fetch_session_cache_slots,
             partitions: 0,
             partition_limit: limits::SESSION_PARTITIONS,
+            claimed_bytes: 0,
             rng,
             deadlines: Timers::default(),
             active: VecDeque::new(),
@@ -181,7 +184,7 @@ impl Sessions {
         if let Some(index) = self.named_by(fetch) {
             evicted.extend(self.remove(index));
         }
-        let mut session = Session::new(now, fetch, self.switch);
+        let mut session = Session::new(now, fetch);
         if fetch.session_epoch == 0 && fetch.is_cacheable() && self.admit(now, &session, evicted) {
             session.id = self.new_id();
         }
@@ -293,8 +296,10 @@ impl Sessions {
         if !self.is_current(index, ticket.generation) {
             return;
         }
-        if let Some(session) = self.session(index) {
+        if let Some(session) = self.sessions.get_mut(index as usize) {
+            self.claimed_bytes -= session.claimed_bytes();
             session.on_result(ticket.slot, answer);
+            self.claimed_bytes += session.claimed_bytes();
             // The results of a round arrive together, and one evaluation covers them all.
             if self.active.back() != Some(&index) {
                 self.active.push_back(index);
@@ -336,17 +341,16 @@ impl Sessions {
         self.active.push_back(index);
     }
 
-    /// Issues at most `most` reads for a session's fetch, and evaluates the round once all have
-    /// completed.
+    /// Issues reads for a session's fetch, and evaluates the round once all have completed.
     pub fn advance(
         &mut self,
         now: Time,
         index: u32,
-        most: usize,
+        mut budget: ReadBudget,
         resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
         commands: &mut VecDeque<ShardCommand>,
     ) -> FetchStatus {
-        let Some(session) = self.session(index) else {
+        let Some(session) = self.sessions.get_mut(index as usize) else {
             return FetchStatus::Waiting;
         };
         let key = WatchKey {
@@ -355,7 +359,10 @@ impl Sessions {
             slot: 0,
         };
         let mut moved = Vec::new();
-        let verdict = session.advance(now, key, most, resolve, commands, &mut moved);
+        budget.spare_bytes = budget.spare_bytes.saturating_sub(self.claimed_bytes);
+        self.claimed_bytes -= session.claimed_bytes();
+        let verdict = session.advance(now, key, budget, resolve, commands, &mut moved);
+        self.claimed_bytes += session.claimed_bytes();
         let until = session.parked_until();
         self.cancelled_watches.extend(moved);
         self.deadlines.set(index, until);
@@ -364,9 +371,10 @@ impl Sessions {
 
     /// Ends the session's fetch, and removes a single-request session.
     pub fn finish_fetch(&mut self, index: u32) {
-        let Some(session) = self.session(index) else {
+        let Some(session) = self.sessions.get_mut(index as usize) else {
             return;
         };
+        self.claimed_bytes -= session.claimed_bytes();
         session.end_round();
         let of_one_request = session.id == 0;
         self.deadlines.set(index, None);
@@ -379,9 +387,10 @@ impl Sessions {
     /// empty response. Clients take an empty response to a full fetch to mean no session.
     pub fn discard_fetch(&mut self, index: u32) -> i32 {
         self.deadlines.set(index, None);
-        let Some(session) = self.session(index) else {
+        let Some(session) = self.sessions.get_mut(index as usize) else {
             return 0;
         };
+        self.claimed_bytes -= session.claimed_bytes();
         let is_full_fetch = session.discard_round();
         let id = if is_full_fetch { 0 } else { session.id };
         if id == 0 {
@@ -449,14 +458,9 @@ impl Sessions {
         let partitions: usize = cached.map(|session| session.slots.len()).sum();
         assert_eq!(self.partitions, partitions, "partitions of cached sessions");
         let sessions = self.sessions.iter().map(|(_, session)| session);
+        let claimed: usize = sessions.clone().map(Session::claimed_bytes).sum();
+        assert_eq!(self.claimed_bytes, claimed, "bytes claimed by rounds");
         sessions.for_each(Session::check);
-    }
-
-    /// The start time of the oldest read that may become part of a response.
-    pub fn reads_since(&self) -> Time {
-        let sessions = self.sessions.iter().map(|(_, session)| session);
-        let oldest = sessions.filter_map(Session::reads_since).min();
-        oldest.unwrap_or(Time::NEVER)
     }
 
     /// The partitions of all fetches in progress.

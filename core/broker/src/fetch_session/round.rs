@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ottla_machine::{Ticket, Time};
 use ottla_protocol::ErrorCode;
 use ottla_record::HEADER_LEN;
-use ottla_shard::{Answer, CacheAllowance, PartitionId, ShardCommand, WatchKey};
+use ottla_shard::{Answer, Isolation, PartitionId, ShardCommand, WatchKey};
 use slab::Slab;
 
 use super::interest::{Interest, ReadOutcome, SeenOffsets, TopicKey};
@@ -29,7 +29,8 @@ pub(super) struct FetchProgress {
     completed: usize,
     reserved: usize,
     taken: usize,
-    allowance: CacheAllowance,
+    /// The size limit of this round: that of the fetch, or less if memory is scarce.
+    max_bytes: usize,
     /// Whether a result requires an immediate response.
     is_urgent: bool,
     /// The number of visited partitions that exist.
@@ -87,7 +88,7 @@ impl FetchProgress {
             completed: 0,
             reserved: 0,
             taken: 0,
-            allowance: CacheAllowance::default(),
+            max_bytes: 0,
             is_urgent: false,
             known: 0,
             passed: Vec::new(),
@@ -123,7 +124,7 @@ impl FetchProgress {
             return None;
         }
         let claimed = self.taken + self.reserved;
-        let remaining = self.fetch.max_bytes.saturating_sub(claimed);
+        let remaining = self.max_bytes.saturating_sub(claimed);
         let interest = interests.get(slot as usize);
         let wanted = interest.map_or(0, |it| it.wanted.max_bytes);
         // Most reads use little of what they reserve, so a reservation must not shorten this read.
@@ -131,8 +132,32 @@ impl FetchProgress {
     }
 
     fn is_full(&self) -> bool {
-        self.taken > 0 && self.taken >= self.fetch.max_bytes
+        self.taken > 0 && self.taken >= self.max_bytes
     }
+
+    /// Lowers the size limit to the round's share of the `spare` memory, which excludes its own.
+    fn fit_in(&mut self, spare: usize) {
+        let claimed = self.taken + self.reserved;
+        let most = match self.fetch.isolation {
+            Isolation::Replica(_) => limits::FOLLOWER_RESPONSE_RECORD_BYTES,
+            _ => record_allowance(spare + claimed).max(claimed),
+        };
+        self.max_bytes = self.max_bytes.min(most);
+    }
+}
+
+/// The bytes of records that one consumer may get while this much response memory is spare.
+pub(crate) fn record_allowance(spare: usize) -> usize {
+    (spare / limits::SPARE_RESPONSE_SHARE).max(limits::MIN_RESPONSE_RECORD_BYTES)
+}
+
+/// The limits of one call of [`Session::advance`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadBudget {
+    /// The most reads to issue.
+    pub reads: usize,
+    /// The response memory that is spare.
+    pub spare_bytes: usize,
 }
 
 /// The ticket for a read of the slot with this key.
@@ -153,11 +178,12 @@ impl Session {
         (is_parked && !is_counting).then_some(round.fetch.until)
     }
 
-    /// When the current reads started, if there are any. Their results may become part of the
-    /// response.
-    pub(super) fn reads_since(&self) -> Option<Time> {
-        let round = self.round.as_ref()?;
-        matches!(round.state, RoundState::Reading { .. }).then_some(round.began)
+    /// The bytes of a consumer's records that the current round holds or has requested.
+    pub(super) fn claimed_bytes(&self) -> usize {
+        let round = (self.round.as_ref())
+            .filter(|it| matches!(it.state, RoundState::Reading { .. }))
+            .filter(|it| !matches!(it.fetch.isolation, Isolation::Replica(_)));
+        round.map_or(0, |it| it.taken + it.reserved)
     }
 
     /// Handles a watch that has fired. Returns whether the fetch must be advanced.
@@ -201,9 +227,8 @@ impl Session {
         match answer {
             Answer::Read(read) => {
                 round.awaits_store |= read.awaits_store;
-                let room =
-                    (round.taken > 0).then(|| round.fetch.max_bytes.saturating_sub(round.taken));
-                round.is_urgent |= interest.on_read(read, room, &mut round.allowance);
+                let room = (round.taken > 0).then(|| round.max_bytes.saturating_sub(round.taken));
+                round.is_urgent |= interest.on_read(read, room);
                 round.taken += interest.bytes();
             }
             Answer::Refused(refused) => {
@@ -235,11 +260,12 @@ impl Session {
         &mut self,
         now: Time,
         key: WatchKey,
-        most: usize,
+        budget: ReadBudget,
         resolve: impl Fn(&TopicKey, i32) -> Result<PartitionId, ErrorCode>,
         commands: &mut VecDeque<ShardCommand>,
         moved: &mut Vec<(WatchKey, PartitionId)>,
     ) -> FetchStatus {
+        let most = budget.reads;
         let Some(round) = &self.round else {
             return FetchStatus::Waiting;
         };
@@ -252,6 +278,9 @@ impl Session {
                 self.begin(now);
             }
             RoundState::Reading { .. } => {}
+        }
+        if let Some(round) = &mut self.round {
+            round.fit_in(budget.spare_bytes);
         }
         if self.issue(now, key, most, resolve, commands, moved) {
             return FetchStatus::Yielded;
@@ -300,13 +329,9 @@ impl Session {
     }
 
     fn begin(&mut self, now: Time) {
-        let cached_bytes = match self.follower() {
-            Some(_) => limits::FOLLOWER_CACHED_BYTES,
-            None => limits::CONSUMER_CACHED_BYTES,
-        };
         let Some(round) = &mut self.round else { return };
         round.began = now;
-        round.allowance = CacheAllowance(cached_bytes.of(self.switch));
+        round.max_bytes = round.fetch.max_bytes;
         round.order.clear();
         if let Some(tally) = &mut round.tally {
             *tally = Tally::default();
@@ -390,7 +415,7 @@ impl Session {
             return FetchStatus::Waiting;
         };
         let nothing_here = round.known == 0 && self.slots.len() == round.order.len();
-        let enough = round.taken >= round.fetch.min_bytes.min(round.fetch.max_bytes)
+        let enough = round.taken >= round.fetch.min_bytes.min(round.max_bytes)
             || (round.was_available && 0 < round.taken);
         // A read may have outlasted the fetch's wait, so data that arrived meanwhile gets one more
         // round.

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_controller::Response;
 use ottla_machine::{
-    CloseReason, Conn, Emit, Fault, Inspect, Level, Note, Now, Peer, Rng, Spend, Switch, Ticket,
-    Time, TlsFailure, sometimes,
+    CloseReason, Conn, Emit, Inspect, Level, Note, Now, Peer, Rng, Spend, Switch, Ticket, Time,
+    TlsFailure, sometimes,
 };
 use ottla_metadata::Image;
 use ottla_protocol::{ApiKey, ErrorCode};
@@ -248,9 +248,6 @@ impl Front {
             self.context.departures.miss(now, broker);
         }
         self.authenticator.forget(conn);
-        if let CloseReason::Disk(file, Fault::Broken) = why {
-            (self.context.shard_commands).push_back(ShardCommand::Unreadable(file));
-        }
         let by = match why {
             _ if !self.serving => ClosedBy::Broker,
             // An injected fault stands for a failure of the network.

@@ -30,8 +30,6 @@ pub(crate) struct StallDetector {
     timeout_ms: i64,
     /// Each operation's position in the order of issue, and its directory once a check has seen it.
     in_flight: IdMap<Op, (u64, Option<Dir>, OpClass)>,
-    /// The number of coming checks that probe the directories.
-    probes: u8,
     issued: u64,
     waits: BTreeMap<Dir, Wait>,
     check_at: Time,
@@ -80,26 +78,13 @@ impl StallDetector {
         self.issued += 1;
     }
 
-    /// The driver reads a file range without an operation, so only a probe shows that it hangs. The
-    /// first probe may overtake that read.
-    pub fn on_range_sent(&mut self) {
-        self.probes = 2;
-    }
-
-    /// Whether this check must probe the directories.
-    pub fn take_probe(&mut self) -> bool {
-        let is_due = 0 < self.probes;
-        self.probes -= u8::from(is_due);
-        is_due
-    }
-
     pub fn on_done(&mut self, op: Op) {
         self.in_flight.remove(&op);
     }
 
     /// The time of the next check. An idle node needs none.
     pub fn deadline(&self) -> Option<Time> {
-        let is_busy = !self.in_flight.is_empty() || 0 < self.probes;
+        let is_busy = !self.in_flight.is_empty();
         (is_busy || self.stalled().next().is_some()).then_some(self.check_at)
     }
 

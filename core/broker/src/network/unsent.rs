@@ -29,10 +29,13 @@ impl Unsent {
         self.bytes
     }
 
-    /// Charges a response that ends at position `end`. A file range costs only its queue entry.
+    /// Charges a response that ends at position `end`.
     pub fn push(&mut self, end: u64, parts: &Parts) {
-        let in_memory = parts.0.iter().filter(|it| matches!(it, Part::Bytes(_)));
-        let bytes = in_memory.map(Part::len).sum::<usize>() + parts.0.len() * limits::PART_OVERHEAD;
+        assert!(
+            parts.0.iter().all(|it| matches!(it, Part::Bytes(_))),
+            "a response has no file range, whose bytes nothing would have verified"
+        );
+        let bytes = parts.len() + parts.0.len() * limits::PART_OVERHEAD;
         self.bytes += bytes;
         self.responses.push_back(Response {
             end,

@@ -469,20 +469,6 @@ impl Broker {
         true
     }
 
-    /// Lets the shard close released files, except those that in-progress or just-sent responses
-    /// refer to.
-    fn close_files(&mut self, now: Now, fx: &mut Effects<Broker>) {
-        if !self.shard.holds_files() {
-            return;
-        }
-        if let Some(front) = &self.front {
-            let since = front.context.sessions.reads_since();
-            let since = since.min(front.context.shares.reads_since());
-            self.command_shard(now, ShardCommand::ReadsSince(since));
-            self.deliver_shard_effects(now, fx);
-        }
-    }
-
     fn peers_mut(&mut self) -> &mut Peers {
         self.peers
             .as_mut()
@@ -580,7 +566,6 @@ impl Machine for Broker {
             front.reclaim(now, self.shard.unwritten_appends());
             front.settle(now, fx);
         }
-        self.close_files(now, fx);
         self.write_durable_epoch(fx);
         self.write_last_run(fx);
         self.log_waiting(now, fx);

@@ -1,10 +1,9 @@
 //! Feeds the [stall detector](crate::log_dirs::stall_detector), and reports its results. `handover`
 //! acts on them.
 
-use ottla_machine::{Dir, Effect, Effects, Emit, Level, Now, Part};
+use ottla_machine::{Dir, Effect, Effects, Emit, Level, Now};
 use ottla_shard::ShardCommand;
 
-use super::NodeState;
 use crate::Broker;
 
 impl Broker {
@@ -22,17 +21,11 @@ impl Broker {
     /// Tracks the disk operations among the effects after the first `known`.
     pub(super) fn track_disk_operations(&mut self, known: usize, fx: &Effects<Broker>) {
         for effect in &fx.list()[known..] {
-            match effect {
-                // The boot uses all directories, and the node leads nothing at that time.
-                Effect::Disk(op, what) if op.owner.part != crate::log_dirs::boot::BOOT => {
-                    self.stalls.on_issued(*op, what);
-                }
-                Effect::Send(_, parts)
-                    if parts.0.iter().any(|it| matches!(it, Part::File { .. })) =>
-                {
-                    self.stalls.on_range_sent();
-                }
-                _ => {}
+            // The boot uses all directories, and the node leads nothing at that time.
+            if let Effect::Disk(op, what) = effect
+                && op.owner.part != crate::log_dirs::boot::BOOT
+            {
+                self.stalls.on_issued(*op, what);
             }
         }
     }
@@ -52,10 +45,6 @@ impl Broker {
             if before.contains(dir) != stalled.contains(dir) {
                 self.on_stall_changed(now, *dir, stalled.contains(dir), fx);
             }
-        }
-        let is_serving = matches!(self.state, NodeState::Serving);
-        if self.stalls.take_probe() && is_serving {
-            self.shard.probe_dirs(&mut self.shard_fx);
         }
     }
 

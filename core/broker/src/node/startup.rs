@@ -152,7 +152,6 @@ impl Broker {
             clean: booted.all_clean(),
             flush_on_ack: settings.is("log.flush.on.ack"),
             journal_bytes: settings.integer("log.flush.journal.max.bytes") as usize,
-            strict_validation: settings.text("produce.batch.validation") == Some("strict"),
             checkpoint_interval_ms: settings.integer("log.flush.offset.checkpoint.interval.ms"),
             producer_id_expiration_ms: settings.integer("producer.id.expiration.ms"),
             retention_check_interval_ms: settings.integer("log.retention.check.interval.ms"),

@@ -197,7 +197,7 @@ impl Shares {
             return fetch.candidates.push_back(index);
         }
         let Answer::Batches {
-            mut range,
+            range,
             visible_end,
             short_bytes,
         } = answer
@@ -226,7 +226,6 @@ impl Shares {
         if !self.sessions.is_open(member, fetch.session) {
             return;
         }
-        range.records = (fetch.allowance).admit(range.records, std::mem::take(&mut range.ranges));
         let has_skipped = !range.skipped.is_empty();
         if let Some(is_last_attempt) = acquire(now, hosted, (member, fetch), &read, range) {
             self.sessions.on_served(member, hosted.id, is_last_attempt);
@@ -328,7 +327,7 @@ fn acquire(
         return None;
     }
     let records = range.records;
-    fetch.deliver(now, hosted.id, Delivery { acquired, records });
+    fetch.deliver(hosted.id, Delivery { acquired, records });
     Some(is_last_attempt)
 }
 

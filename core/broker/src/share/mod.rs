@@ -294,15 +294,6 @@ impl Shares {
         Some(request)
     }
 
-    /// The time of the oldest read whose file ranges a fetch still holds.
-    pub fn reads_since(&self) -> Time {
-        let fetches = self.requests.values().filter_map(|it| it.fetch.as_ref());
-        fetches
-            .filter_map(|it| it.reads_since)
-            .min()
-            .unwrap_or(Time::NEVER)
-    }
-
     /// The next deadline.
     pub fn deadline(&self) -> Option<Time> {
         if !self.runnable.is_empty() || !self.outbox.is_empty() {

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_machine::{Offset, Parts, Time};
-use ottla_shard::{CacheAllowance, PartitionId};
+use ottla_shard::PartitionId;
 use ottla_share::{AcquireMode, Acquired, Settings};
 
 use super::failure::Failure;
 use super::sessions::{Member, SessionId};
-use crate::limits::CONSUMER_CACHED_BYTES;
 use crate::request::pending_request::ApiCall;
 
 /// A request, with its results so far.
@@ -101,7 +100,6 @@ pub(crate) struct Fetch {
     pub window_end: Option<Time>,
     pub(super) session: SessionId,
     pub(super) limits: FetchLimits,
-    pub(super) allowance: CacheAllowance,
     /// The partitions to fetch, until the fetch registers with them.
     pub(super) wanted: Vec<PartitionId>,
     /// The share partitions that list this fetch.
@@ -118,8 +116,7 @@ pub(crate) struct Fetch {
     pub(super) is_overdue: bool,
     /// The number of reads that found only undeliverable records.
     pub(super) skips: usize,
-    /// When it first acquired records.
-    pub(super) reads_since: Option<Time>,
+    has_records: bool,
 }
 
 impl Fetch {
@@ -130,7 +127,6 @@ impl Fetch {
             window_end: None,
             session,
             limits,
-            allowance: CacheAllowance(CONSUMER_CACHED_BYTES.most()),
             wanted,
             registered: Vec::new(),
             failed: 0,
@@ -140,7 +136,7 @@ impl Fetch {
             is_reading: false,
             is_overdue: false,
             skips: 0,
-            reads_since: None,
+            has_records: false,
         }
     }
 
@@ -153,15 +149,15 @@ impl Fetch {
     }
 
     pub(super) fn has_records(&self) -> bool {
-        self.reads_since.is_some()
+        self.has_records
     }
 
     /// Adds the records of a partition, and deducts them from the limits.
-    pub(super) fn deliver(&mut self, now: Time, id: PartitionId, delivery: Delivery) {
+    pub(super) fn deliver(&mut self, id: PartitionId, delivery: Delivery) {
         let count = u32::try_from(delivery.count()).unwrap_or(u32::MAX);
         self.limits.max_records = self.limits.max_records.saturating_sub(count);
         self.limits.max_bytes = self.limits.max_bytes.saturating_sub(delivery.records.len());
-        self.reads_since.get_or_insert(now);
+        self.has_records = true;
         self.results.insert(id, Ok(delivery));
         self.waive_min_bytes();
     }

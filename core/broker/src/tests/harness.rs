@@ -32,7 +32,6 @@ use crate::{Broker, QuorumSettings, SecurityConfig, SecuritySources};
 pub const DIRS: [(Dir, &str); 2] = [(Dir(1), "/one"), (Dir(2), "/two")];
 
 /// The file of every range that the shard returns.
-pub const FILE: ottla_machine::File = ottla_machine::File(1 << 48);
 
 /// One partition of the shard.
 #[derive(Default)]
@@ -54,7 +53,6 @@ impl Log {
 pub struct Client {
     pub to_broker: Vec<u8>,
     pub from_broker: Vec<u8>,
-    pub files: usize,
     pub want: Option<Want>,
     pub closed: Option<CloseMode>,
     pub queued: u64,
@@ -446,22 +444,7 @@ impl Harness {
             "nothing is sent to a closed connection"
         );
         client.queued += parts.len() as u64;
-        for part in parts.0 {
-            match part {
-                Part::Bytes(bytes) => client.from_broker.extend_from_slice(&bytes),
-                Part::File {
-                    file,
-                    position,
-                    length,
-                } => {
-                    assert_eq!(file, FILE);
-                    client.files += 1;
-                    client
-                        .from_broker
-                        .extend((position..position + u64::from(length)).map(|at| at as u8));
-                }
-            }
-        }
+        client.from_broker.extend_from_slice(&parts.leading_bytes());
         if !client.stuffed {
             let to = client.queued;
             self.front.on_sent(self.now, conn, to, None);
@@ -535,7 +518,6 @@ impl Harness {
             | ShardCommand::Stalled(..)
             | ShardCommand::Fetched(..)
             | ShardCommand::RepairFetched(_)
-            | ShardCommand::Unreadable(_)
             | ShardCommand::FollowerFetched(_)
             | ShardCommand::Altered(..) => Vec::new(),
             ShardCommand::Coordinate(ticket, ..) => {
@@ -569,7 +551,6 @@ impl Harness {
             | ShardCommand::Called(..)
             | ShardCommand::StateReturned(..)
             | ShardCommand::Image(_)
-            | ShardCommand::ReadsSince(_)
             | ShardCommand::Stop => {
                 panic!("the front never says that")
             }
@@ -653,7 +634,6 @@ impl Harness {
             aborted: None,
             preferred: None,
             available,
-            ranges: Default::default(),
             caught_up: read.from.0 == end,
             next: Offset(end),
             has_more,

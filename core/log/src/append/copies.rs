@@ -27,14 +27,11 @@ use crate::limits::{BATCH_BYTES, JOB_BYTES, decompression_limit};
 use crate::transactions::marker;
 use crate::{AppendRejection, Appended, EndTransaction, Log, LogConfig, Origin, Ready};
 
-/// Whether compressed records are validated, as they are when a client produces them.
-fn decompresses(config: &LogConfig) -> bool {
-    config.strict_validation || config.compact
-}
-
 /// Whether validating these batches would take too long for a step.
 pub(super) fn needs_job(config: &LogConfig, records: &[u8]) -> bool {
-    decompresses(config) || config.validates_in_jobs && JOB_BYTES <= records.len()
+    let mut batches = Batches::new(records).map_while(Result::ok);
+    let is_large = config.validates_in_jobs && JOB_BYTES <= records.len();
+    is_large || batches.any(|it| it.header().compression() != Ok(Compression::None))
 }
 
 /// Validates consecutive batches. The result has all of them, and the header of the first.
@@ -109,10 +106,7 @@ fn check_batch(config: &LogConfig, batch: &Batch<'_>) -> Result<(), AppendReject
             "a batch with a producer ID must have a sequence number",
         ));
     }
-    if codec == Compression::None || decompresses(config) {
-        check_records(config, batch).map_err(malformed)?;
-    }
-    Ok(())
+    check_records(config, batch).map_err(malformed)
 }
 
 /// Checks that the records are complete, and that their offsets rise within the batch's range.

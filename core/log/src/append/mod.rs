@@ -143,12 +143,13 @@ pub(crate) struct Pending {
     pub(crate) header: Header,
     pub(crate) head: [u8; 16],
     pub(crate) records: Bytes,
+    pub(crate) appended_at: Time,
     pub(crate) roll: Option<Roll>,
     /// The tail after this batch.
     pub(crate) after: Tail,
     /// The producer's state before this batch.
     pub(crate) before: Option<(ProducerId, Option<Producer>)>,
-    /// The form in which the batch will be cached. Set when its write is issued.
+    /// The copy of a small batch, for the cache. Set when its write is issued.
     pub(crate) held: Option<CachedBytes>,
 }
 
@@ -193,7 +194,7 @@ impl Log {
             }));
         }
         let wall = self.validation_time(now);
-        if needs_job(&self.config, wall, &records, origin) {
+        if needs_job(&self.config, &records, origin) {
             return Ok(Prepared::Job(LogJob::Validate {
                 config: self.config.clone(),
                 now: wall,
@@ -349,6 +350,7 @@ impl Log {
             header,
             head: stamp(&ready.records, base.0, epoch.0),
             records: ready.records,
+            appended_at: now.mono,
             roll,
             after: self.queue.tail,
             before,

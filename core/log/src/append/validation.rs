@@ -1,90 +1,59 @@
 //! Validates a batch and produces the bytes to append, which are usually the received bytes
 //! unchanged.
 //!
-//! The checksum is verified once, here. Uncompressed records are always parsed. Compressed records
-//! are decompressed, in a [`crate::LogJob`], in only two cases:
+//! Every record is parsed, because one unreadable batch stops all consumers of its partition.
+//! Compressed records are decompressed in a [`crate::LogJob`]. Two flaws that Kafka accepts are
+//! corrected instead of rejected:
 //!
-//! - A setting needs the records: `strict_validation`, compaction, a different codec for the topic,
-//!   or a lower bound on timestamps.
-//! - The header's timestamps may be wrong. Some clients write no maximum timestamp, or ignore the
-//!   records that had no explicit timestamp when they compute it. Lookups by time, retention and
-//!   Apache Kafka's tools all trust the stored header, so it is corrected before it is stored.
+//! - The header's maximum timestamp is wrong. Some clients write none, or ignore the records that
+//!   had no explicit timestamp. Lookups by time, retention and Kafka's tools all trust the header.
+//! - The compressed data has a form that some client cannot read. It is compressed again.
 //!
 //! A batch that decompresses to more than the limit is rejected with `MESSAGE_TOO_LARGE`. Such a
 //! batch is usually invalid or a decompression bomb; a legitimate producer splits it and retries.
 //!
 //! Invariants:
 //! - One valid batch: accepted input is exactly one batch with magic 2 and a correct checksum.
-//! - Bounded decompression: if a batch was decompressed for validation, the stored batch can also
-//!   be decompressed within the limit.
+//! - Bounded decompression: the records of an accepted batch fit in [`records_limit`].
 
 use bytes::Bytes;
 use ottla_machine::WallMs;
 use ottla_record::{
     Batch, Compression, Header, Malformed, NO_TIMESTAMP, Survey, TimestampType,
-    clear_timestamp_type_bit, recompress, restamp_append_time, set_max_timestamp,
+    clear_timestamp_type_bit, is_portable, recompress, restamp_append_time, set_max_timestamp,
 };
 
 use super::copies;
 use super::rejections::{check_size, invalid, malformed, most_bytes, too_large};
-use crate::limits::{
-    JOB_BYTES, RECORD_COST_BYTES, RECORD_ERRORS, TRUSTED_TIMESTAMP_MS, decompression_limit,
-};
+use crate::limits::{JOB_BYTES, RECORD_COST_BYTES, RECORD_ERRORS, decompression_limit};
 use crate::{AppendRejection, LogConfig, Origin, Ready, RejectionKind};
 
 /// Whether validation runs in a job: it needs decompression or compression, or the batch is large.
-pub(crate) fn needs_job(config: &LogConfig, now: WallMs, records: &[u8], origin: Origin) -> bool {
+pub(crate) fn needs_job(config: &LogConfig, records: &[u8], origin: Origin) -> bool {
     let Ok(header) = Header::parse(records) else {
         return false;
     };
     match (header.compression(), origin) {
         (Err(_), _) | (_, Origin::Node) => false,
         (_, Origin::Mirror) => copies::needs_job(config, records),
-        (Ok(codec), _) if config.validates_in_jobs && cost(&header, codec) >= JOB_BYTES => true,
-        (Ok(Compression::None), _) => needs_recompression(config, Compression::None),
-        (Ok(codec), Origin::Client { .. }) => {
-            needs_records(config)
-                || needs_recompression(config, codec)
-                || !times_fit(config, now, &header)
+        (Ok(Compression::None), Origin::Client { .. }) => {
+            let is_large = config.validates_in_jobs && JOB_BYTES <= cost(&header);
+            is_large || (config.compression).is_some_and(|(it, _)| it != Compression::None)
         }
+        (Ok(_), Origin::Client { .. }) => true,
     }
 }
 
-/// The work of validating a batch without decompressing it, in checksummed bytes.
-fn cost(header: &Header, codec: Compression) -> usize {
-    let parsed = match codec {
-        Compression::None => usize::try_from(header.records_count).unwrap_or(0),
-        _ => 0,
-    };
-    header
-        .size()
-        .saturating_add(parsed.saturating_mul(RECORD_COST_BYTES))
+/// The work of validating an uncompressed batch, in checksummed bytes.
+fn cost(header: &Header) -> usize {
+    let records = usize::try_from(header.records_count).unwrap_or(0);
+    (header.size()).saturating_add(records.saturating_mul(RECORD_COST_BYTES))
 }
 
-/// Whether the topic requires a codec other than `codec`.
-fn needs_recompression(config: &LogConfig, codec: Compression) -> bool {
-    let wanted = config.compression;
-    wanted.is_some_and(|(wanted, _)| wanted != codec)
-}
-
-/// Whether the configuration requires inspecting every record. A lower bound on timestamps does,
-/// because the header has only the first and the largest timestamp, not the smallest.
-fn needs_records(config: &LogConfig) -> bool {
-    let oldest = !config.append_time && config.timestamp_before_max_ms < i64::MAX;
-    config.strict_validation || config.compact || oldest
-}
-
-/// Whether the maximum timestamp in a compressed batch's header can be trusted: it is no older than
-/// the first record and is close to the current time. Producers usually send records promptly, so a
-/// header that ignores some records tends to have an older timestamp.
-fn times_fit(config: &LogConfig, now: WallMs, header: &Header) -> bool {
-    let newest = header.max_timestamp;
-    let latest = now.0.saturating_add(config.timestamp_after_max_ms);
-    config.append_time
-        || header.timestamp_type() == TimestampType::CreateTime
-            && header.base_timestamp <= newest
-            && newest <= latest
-            && newest.abs_diff(now.0) <= TRUSTED_TIMESTAMP_MS
+/// The maximum decompressed size of a batch. Records that the topic would accept uncompressed are
+/// no bomb, however well they compress.
+fn records_limit(config: &LogConfig, batch: &Batch<'_>) -> usize {
+    decompression_limit(batch.bytes().len()).max(most_bytes(config))
 }
 
 /// Validates one batch.
@@ -108,15 +77,21 @@ pub(crate) fn validate(
     }
     let batch = one_batch(&records)?;
     check_header(config, &batch, origin)?;
-    let codec = batch.header().compression().map_err(malformed)?;
-    let survey = survey(config, now, &batch, codec)?;
-    check_times(config, now, &batch, survey.as_ref())?;
-    if let Some(survey) = &survey
-        && config.compact
-    {
-        check_keys(&batch, survey)?;
+    // Only the broker may set this bit, which would hide the records' timestamps from the survey.
+    let records = match batch.header().timestamp_type() {
+        TimestampType::LogAppendTime => clear_timestamp_type_bit(&records).into(),
+        TimestampType::CreateTime => records,
+    };
+    let batch = one_batch(&records)?;
+    let survey = batch.survey(records_limit(config, &batch));
+    let survey = survey.map_err(malformed)?;
+    if !config.append_time {
+        check_times(config, now, &batch, &survey)?;
     }
-    let rewritten = rewrite(config, now, &batch, codec, survey)?;
+    if config.compact {
+        check_keys(config, &batch, &survey)?;
+    }
+    let rewritten = rewrite(config, now, &batch, &survey)?;
     let records = rewritten.map_or(records, Bytes::from);
     // Parse the header again, because the batch may have been rewritten.
     let header = Header::parse(&records).map_err(malformed)?;
@@ -186,37 +161,12 @@ fn check_header(
     Ok(())
 }
 
-/// Summarizes the records when that is cheap or required. Returns `None` if the records were not
-/// read, in which case only the header is checked against the topic's rules.
-fn survey(
-    config: &LogConfig,
-    now: WallMs,
-    batch: &Batch<'_>,
-    codec: Compression,
-) -> Result<Option<Survey>, AppendRejection> {
-    let limit = decompression_limit(batch.bytes().len());
-    if codec == Compression::None || needs_records(config) || needs_recompression(config, codec) {
-        batch.survey(limit).map(Some).map_err(malformed)
-    } else if times_fit(config, now, batch.header()) {
-        batch.check_shallow().map(|()| None).map_err(malformed)
-    } else {
-        match batch.survey(limit) {
-            // Only the timestamps are in doubt, and `rewrite` can handle that without the records.
-            Err(Malformed::TooLarge) => Ok(None),
-            survey => survey.map(Some).map_err(malformed),
-        }
-    }
-}
-
 fn check_times(
     config: &LogConfig,
     now: WallMs,
     batch: &Batch<'_>,
-    survey: Option<&Survey>,
+    survey: &Survey,
 ) -> Result<(), AppendRejection> {
-    let Some(survey) = survey.filter(|_| !config.append_time) else {
-        return Ok(());
-    };
     let earliest = now.0.saturating_sub(config.timestamp_before_max_ms);
     let latest = now.0.saturating_add(config.timestamp_after_max_ms);
     let out =
@@ -234,7 +184,7 @@ fn check_times(
     {
         return Ok(());
     }
-    let errors = offenders(batch, |record| {
+    let errors = offenders(config, batch, |record| {
         let timestamp = header.timestamp_of(record);
         out(timestamp).then(|| message(timestamp))
     })?;
@@ -250,11 +200,15 @@ fn check_times(
     })
 }
 
-fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), AppendRejection> {
+fn check_keys(
+    config: &LogConfig,
+    batch: &Batch<'_>,
+    survey: &Survey,
+) -> Result<(), AppendRejection> {
     if survey.first_without_key.is_none() {
         return Ok(());
     }
-    let errors = offenders(batch, |record| {
+    let errors = offenders(config, batch, |record| {
         let message = || Some("a record in a compacted topic must have a key".to_owned());
         record.key.is_none().then(message)
     })?;
@@ -270,11 +224,12 @@ fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), AppendRejection>
 
 /// Returns the index and error message of the first few records that `fault_of` rejects.
 fn offenders(
+    config: &LogConfig,
     batch: &Batch<'_>,
     fault_of: impl Fn(&ottla_record::Record<'_>) -> Option<Option<String>>,
 ) -> Result<Vec<(i32, Option<String>)>, AppendRejection> {
-    let limit = decompression_limit(batch.bytes().len());
-    let records = batch.records(limit).map_err(malformed)?;
+    let records = batch.records(records_limit(config, batch));
+    let records = records.map_err(malformed)?;
     let mut errors = Vec::new();
     for record in &records {
         let record = record.map_err(malformed)?;
@@ -293,48 +248,35 @@ fn rewrite(
     config: &LogConfig,
     now: WallMs,
     batch: &Batch<'_>,
-    codec: Compression,
-    survey: Option<Survey>,
+    survey: &Survey,
 ) -> Result<Option<Vec<u8>>, AppendRejection> {
-    let limit = decompression_limit(batch.bytes().len());
-    let mut bytes = match config.compression {
-        Some((wanted, level)) if wanted != codec => {
-            let most = most_bytes(config);
-            let again = recompress(batch, wanted, level, limit, most).map_err(malformed)?;
-            // The stored batch must also decompress within its own limit.
-            if survey.is_some_and(|survey| survey.unpacked > decompression_limit(again.len())) {
-                return Err(malformed(Malformed::TooLarge));
-            }
-            Some(again)
-        }
-        _ => None,
-    };
-    let header = batch.header();
+    let recompressed = recompressed(config, batch, survey).map_err(malformed)?;
+    let bytes = recompressed.as_deref().unwrap_or(batch.bytes());
     if config.append_time {
-        let from = bytes.as_deref().unwrap_or(batch.bytes());
-        return Ok(Some(restamp_append_time(from, now.0)));
+        return Ok(Some(restamp_append_time(bytes, now.0)));
     }
-    if header.timestamp_type() == TimestampType::LogAppendTime {
-        let from = bytes.as_deref().unwrap_or(batch.bytes());
-        bytes = Some(clear_timestamp_type_bit(from));
+    if survey.max_timestamp != batch.header().max_timestamp {
+        return Ok(Some(set_max_timestamp(bytes, survey.max_timestamp)));
     }
-    let newest = match (&survey, header.timestamp_type()) {
-        (None, _) if times_fit(config, now, header) => header.max_timestamp,
-        // The batch is too large to decompress. Use the current time, so that a lookup by time
-        // finds it and retention does not delete it early.
-        (None, _) => now.0,
-        (Some(survey), TimestampType::CreateTime) => survey.max_timestamp,
-        // The client set the LogAppendTime bit, so the survey saw only the header's timestamp.
-        // Survey the records again with the bit cleared.
-        (Some(_), TimestampType::LogAppendTime) => {
-            let plain = bytes.as_deref().unwrap_or(batch.bytes());
-            let plain = Batch::parse(plain).map_err(malformed)?;
-            plain.survey(limit).map_err(malformed)?.max_timestamp
-        }
-    };
-    if newest != header.max_timestamp {
-        let from = bytes.as_deref().unwrap_or(batch.bytes());
-        bytes = Some(set_max_timestamp(from, newest));
+    Ok(recompressed)
+}
+
+/// Returns `None` if the batch has the topic's codec, in a form that every client can read.
+fn recompressed(
+    config: &LogConfig,
+    batch: &Batch<'_>,
+    survey: &Survey,
+) -> Result<Option<Vec<u8>>, Malformed> {
+    let codec = batch.header().compression()?;
+    let (wanted, level) = config.compression.unwrap_or((codec, None));
+    if wanted == codec && is_portable(codec, batch.payload(), survey.unpacked) {
+        return Ok(None);
     }
-    Ok(bytes)
+    let limit = records_limit(config, batch);
+    let again = recompress(batch, wanted, level, limit, most_bytes(config))?;
+    // The stored batch must also decompress within its own limit.
+    if records_limit(config, &Batch::parse(&again)?) < survey.unpacked {
+        return Err(Malformed::TooLarge);
+    }
+    Ok(Some(again))
 }

@@ -30,7 +30,7 @@ use smallvec::SmallVec;
 use crate::disk::DirectoryState;
 use crate::disk::ops::PendingOp;
 use crate::limits::{
-    FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, SHARED_BUFFER_BYTES, WRITE_BYTES,
+    CACHE_BYTES, FIRST_ALLOCATION, LARGE_BATCH, MAX_ALLOCATION, SHARED_BUFFER_BYTES, WRITE_BYTES,
 };
 use crate::read::tail_cache::{BatchKind, Cached, CachedBytes};
 use crate::segments::Arrival;
@@ -237,17 +237,16 @@ impl Log {
                 for pending in self.queue.batches.range_mut(from..from + copied) {
                     let len = pending.records.len();
                     let buffer = shared.clone();
-                    pending.held = Some(CachedBytes::Shared { buffer, at });
+                    pending.held = Some(CachedBytes { buffer, at });
                     pending.records = Bytes::new();
                     at += len;
                 }
                 bytes.push(shared);
                 from += copied;
             } else {
-                let pending = &mut self.queue.batches[from];
+                let pending = &self.queue.batches[from];
                 bytes.push(Bytes::copy_from_slice(&pending.head));
-                bytes.push(std::mem::take(&mut pending.records).slice(16..));
-                pending.held = Some(CachedBytes::Place);
+                bytes.push(pending.records.slice(16..));
                 from += 1;
             }
         }
@@ -413,21 +412,25 @@ impl Log {
             active.written_since.get_or_insert(now.mono);
             self.queue.written = pending.after;
             self.written = pending.after.offset;
-            // A read of the cache can return file ranges, which nothing verifies.
-            if !self.config.verify_on_fetch
-                && let (Some(held), Some(file)) = (pending.held, active.file())
-            {
-                let batch = Cached {
-                    base: Offset(pending.header.base_offset),
-                    next: self.written,
-                    file,
-                    position,
-                    len: pending.header.size() as u32,
-                    kind: BatchKind::of(&pending.header),
-                    held,
-                };
-                self.cache.push(batch, self.switch);
-            }
+            let fits = pending.header.size() <= CACHE_BYTES.of(self.switch);
+            let Some(file) = active.file().filter(|_| fits) else {
+                self.cache.clear();
+                continue;
+            };
+            let batch = Cached {
+                base: Offset(pending.header.base_offset),
+                next: self.written,
+                file,
+                position,
+                len: pending.header.size() as u32,
+                kind: BatchKind::of(&pending.header),
+                appended_at: pending.appended_at,
+                held: pending.held.unwrap_or_else(|| CachedBytes {
+                    buffer: [&pending.head[..], &pending.records[16..]].concat().into(),
+                    at: 0,
+                }),
+            };
+            self.cache.push(batch, self.switch);
         }
         shrink!(self.queue.batches);
         if let Some(last) = self.writer.unsynced.last_mut() {

@@ -136,7 +136,6 @@ impl Opening {
         };
         segment.begin(file);
         segment.size = u64::from(at);
-        segment.unverified = segment.size;
         segment.first_timestamp = first.as_ref().map(newest_timestamp);
         // Scanning the batch at an index entry must add that entry again.
         segment.since = if at > 0 { u64::MAX / 2 } else { 0 };

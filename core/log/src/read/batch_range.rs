@@ -12,9 +12,9 @@ use ottla_machine::{Offset, Part, Parts};
 use super::tail_cache::BatchKind;
 use super::{Located, floor, opened, walk};
 use crate::indexes::Aborted;
-use crate::limits::RANGE_BATCHES;
+use crate::limits::{RANGE_BATCHES, SKIPPED_BYTES};
 use crate::segments::Segment;
-use crate::{Absent, Blocks, FileRanges, Log, Slice};
+use crate::{Absent, Blocks, Extent, Log, Slice};
 
 /// A request for the batches that cover a range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +41,9 @@ pub struct BatchRange {
     pub skipped: Vec<Range<Offset>>,
     /// Complete batches. They may include skipped ones.
     pub records: Parts,
-    /// The same batches as file ranges, if they come from the cache.
-    pub ranges: FileRanges,
+    /// Present if batches of a file were examined. It includes the skipped ones, because a corrupt
+    /// header can make a batch look undeliverable.
+    pub extent: Option<Extent>,
 }
 
 /// A read in progress.
@@ -133,22 +134,22 @@ impl Log {
             batches: 0,
         };
         selection.skip_to(self.start_offset());
-        let (mut records, mut ranges) = Default::default();
+        let (mut records, mut extent) = Default::default();
         if !selection.is_done() {
             if read.skips_aborted {
                 let overlapping = self.aborted.overlapping(selection.next, read.to);
                 selection.aborted = overlapping.collect();
             }
             match self.select_recent(&mut selection) {
-                Some(slice) => (records, ranges) = (slice.parts, slice.ranges),
-                None => records = self.select_old(blocks, &mut selection, is_last_try)?,
+                Some(slice) => records = slice.parts,
+                None => (records, extent) = self.select_old(blocks, &mut selection, is_last_try)?,
             }
         }
         Ok(BatchRange {
             offsets: read.from..selection.next,
             skipped: selection.skipped,
             records,
-            ranges,
+            extent,
         })
     }
 
@@ -156,7 +157,7 @@ impl Log {
     fn select_recent(&self, selection: &mut Selection) -> Option<Slice> {
         let mut readable = None;
         for batch in self.cache.iter_from(selection.next) {
-            if readable != Some(batch.file) && !self.is_open(batch) {
+            if readable != Some(batch.file) && !self.may_serve(batch) {
                 break;
             }
             readable = Some(batch.file);
@@ -179,14 +180,17 @@ impl Log {
         blocks: &Blocks,
         selection: &mut Selection,
         is_last_try: bool,
-    ) -> Result<Parts, Absent> {
+    ) -> Result<(Parts, Option<Extent>), Absent> {
         let mut records = Parts::default();
-        let Some((segment, first)) = self.locate(blocks, selection.next)? else {
+        let from = selection.next;
+        let Some((segment, first)) = self.locate(blocks, from)? else {
             // Compaction has removed the end of the log.
             selection.skip_to(selection.upto);
-            return Ok(records);
+            return Ok((records, None));
         };
-        match select_in(blocks, segment, first, selection) {
+        let file = opened(segment)?.file;
+        let mut extent = first.extent(file, first.end());
+        match select_in(blocks, segment, first, selection, &mut extent.bytes) {
             Ok(()) => {}
             Err(Absent::Block(_)) if is_last_try => {}
             // The next read starts at the corrupt batch and reports it.
@@ -195,30 +199,40 @@ impl Log {
         }
         if let Some((_, position)) = selection.first {
             records.push(Part::File {
-                file: opened(segment)?.file,
+                file,
                 position,
                 // A segment is rolled before its positions exceed 31 bits.
                 length: selection.bytes as u32,
             });
+            extent.bytes.end = extent.bytes.end.max(position + selection.bytes as u64);
         }
-        Ok(records)
+        Ok((records, (from < selection.next).then_some(extent)))
     }
 }
 
+/// Selects batches from `batch` on, and extends `examined` by those that it skips.
 fn select_in(
     blocks: &Blocks,
     segment: &Segment,
     mut batch: Located,
     selection: &mut Selection,
+    examined: &mut Range<u64>,
 ) -> Result<(), Absent> {
     let file = opened(segment)?.file;
     loop {
-        let Located { position, header } = batch;
+        let (position, header) = (batch.position, batch.header);
         let offsets = Offset(header.base_offset)..Offset(header.next_offset());
-        if !selection.add(offsets, BatchKind::of(&header), position, header.size()) {
+        let continues = selection.add(offsets, BatchKind::of(&header), position, header.size());
+        let after = batch.end();
+        if selection.first.is_none() && header.next_offset() <= selection.next.0 {
+            examined.end = after;
+            if SKIPPED_BYTES <= examined.end - examined.start {
+                return Ok(());
+            }
+        }
+        if !continues {
             return Ok(());
         }
-        let after = position + header.size() as u64;
         let target = jump_target(blocks, segment, after, selection)?;
         let Some(next) = walk(blocks, file, segment, target, |_| true)? else {
             return Ok(());

@@ -1,5 +1,6 @@
 //! Reads by offset. Recent batches come from memory. Older batches are returned as a file range,
-//! located through the offset index and the batch headers that follow the index entry.
+//! located through the offset index and the batch headers that follow the index entry. The caller
+//! verifies that range, and serves the bytes that it has verified.
 //!
 //! Reads take `&self` and do no I/O. If a read needs data that is not in memory, the caller loads
 //! it and retries the read from the start.
@@ -11,8 +12,8 @@
 //!   the segment is reported as cold, and warming it rebuilds the index.
 //! - Visible corruption: a batch whose offsets are out of order or outside its segment is reported
 //!   as corruption, and so is a known corrupt range. A read neither skips it nor waits for it.
+//! - Confirmed gaps: a read skips offsets only after a batch whose checksum is right.
 
-pub(crate) mod allowance;
 pub(crate) mod batch_range;
 pub(crate) mod blocks;
 pub(crate) mod extract;
@@ -21,19 +22,36 @@ pub(crate) mod time_lookup;
 
 use bytes::Bytes;
 use ottla_machine::{File, LeaderEpoch, Offset, Part, Parts};
-use ottla_record::{HEADER_LEN, Header};
+use ottla_record::{Batch, HEADER_LEN, Header};
 
-use crate::limits::{BLOCK_BYTES, ROLLED_TAIL_BYTES};
-use crate::read::allowance::FileRanges;
+use crate::limits::BLOCK_BYTES;
 use crate::read::tail_cache::Cached;
 use crate::segments::{Opened, Segment};
-use crate::{Absent, BlockKey, Blocks, Log, LogPhase, Slice};
+use crate::{Absent, BlockKey, Blocks, Extent, Log, LogPhase, Slice};
 
 /// A batch found in a segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Located {
     pub(crate) position: u64,
     pub(crate) header: Header,
+    /// Its base offset according to the previous batch, the index or the segment's name.
+    pub(crate) expected: Offset,
+}
+
+impl Located {
+    /// The position after the batch.
+    pub(crate) fn end(&self) -> u64 {
+        self.position + self.header.size() as u64
+    }
+
+    /// The extent from this batch up to the position `end`.
+    pub(crate) fn extent(&self, file: File, end: u64) -> Extent {
+        Extent {
+            file,
+            bytes: self.position..end,
+            expected: self.expected,
+        }
+    }
 }
 
 impl Log {
@@ -61,11 +79,8 @@ impl Log {
         if from >= upto {
             return Ok(nothing);
         }
-        let is_recent = |batch: &Cached| self.is_recent(batch);
-        let recent = self
-            .cache
-            .read(from, upto, max_bytes, at_least_one, is_recent);
-        if let Some(slice) = recent.or_else(|| self.read_across_roll(from, upto, max_bytes)) {
+        let may_serve = |batch: &Cached| self.may_serve(batch);
+        if let Some(slice) = (self.cache).read(from, upto, max_bytes, at_least_one, may_serve) {
             return Ok(slice);
         }
         let Some((segment, found)) = self.locate(blocks, from)? else {
@@ -98,26 +113,8 @@ impl Log {
         Ok(Slice {
             parts,
             next: Offset(found.header.next_offset()),
-            follows_gap: from.0 < found.header.base_offset && !self.config.compact,
+            extent: Some(found.extent(opened.file, found.position + length)),
             unparsed_end: (length > size as u64).then_some((segment.base, found.position + length)),
-            ..nothing
-        })
-    }
-
-    /// All batches of a short range that starts in a sealed segment, if their bytes are cached. A
-    /// few records then arrive in one response, wherever the log has rolled.
-    fn read_across_roll(&self, from: Offset, upto: Offset, max_bytes: usize) -> Option<Slice> {
-        let is_intact = |batch: &Cached| {
-            let segment = self.segments.range(..=batch.base.0).next_back();
-            self.is_open(batch) && segment.is_some_and(|(_, it)| it.corrupt.is_empty())
-        };
-        let most = max_bytes.min(ROLLED_TAIL_BYTES.of(self.switch));
-        let slice = self.cache.read(from, upto, most, false, is_intact)?;
-        let is_in_memory = (slice.parts.0.iter()).all(|it| matches!(it, Part::Bytes(_)));
-        (slice.next == upto && is_in_memory).then(|| Slice {
-            // A response must not send the files instead, which nothing has verified.
-            ranges: FileRanges::default(),
-            ..slice
         })
     }
 
@@ -204,18 +201,10 @@ impl Log {
         Ok(first.is_some_and(|(_, it)| it.header.base_offset >= end.0))
     }
 
-    /// Whether the file of a cached batch is still open.
-    fn is_open(&self, batch: &Cached) -> bool {
+    /// Whether the segment of a cached batch is open and has no hole, which all readers must see.
+    fn may_serve(&self, batch: &Cached) -> bool {
         let segment = self.segments.range(..=batch.base.0).next_back();
-        segment.and_then(|(_, segment)| segment.file()) == Some(batch.file)
-    }
-
-    /// Whether a cached batch needs no verification. A large response sends it from its file.
-    fn is_recent(&self, batch: &Cached) -> bool {
-        self.active().is_some_and(|active| {
-            let is_trusted = active.unverified <= batch.position && active.corrupt.is_empty();
-            is_trusted && active.file() == Some(batch.file)
-        })
+        segment.is_some_and(|(_, it)| it.file() == Some(batch.file) && it.corrupt.is_empty())
     }
 
     pub(crate) fn readable(&self) -> Result<(), Absent> {
@@ -291,9 +280,23 @@ pub(crate) fn locate_in(
     let opened = opened(segment)?;
     let relative = u32::try_from(offset - segment.base).unwrap_or(0);
     let from = floor(blocks, segment, opened, relative)?.max(earliest);
-    walk(blocks, opened.file, segment, from, |header| {
-        header.next_offset() > offset
-    })
+    let mut previous = None;
+    let found = walk(blocks, opened.file, segment, from, |batch| {
+        let is_wanted = batch.header.next_offset() > offset;
+        if !is_wanted {
+            previous = Some(*batch);
+        }
+        is_wanted
+    })?;
+    let is_in_gap = found.is_none_or(|it| offset < it.header.base_offset);
+    if let Some(previous) = previous.filter(|_| is_in_gap) {
+        // A corrupt length or last offset in that batch looks like a gap.
+        let bytes = batch_at(blocks, opened.file, &previous, false)?;
+        if !Batch::parse(&bytes).is_ok_and(|it| it.crc_is_right()) {
+            return Err(corrupt(segment, previous.position, "CRC mismatch"));
+        }
+    }
+    Ok(found)
 }
 
 /// The position of a batch that starts at or before `relative`, from an index entry that has been
@@ -324,9 +327,10 @@ pub(crate) fn walk(
     file: File,
     segment: &Segment,
     mut position: u64,
-    wanted: impl Fn(&Header) -> bool,
+    mut wanted: impl FnMut(&Located) -> bool,
 ) -> Result<Option<Located>, Absent> {
-    let mut expected = segment.base;
+    // A later start is at a batch that the index or a verification has confirmed.
+    let mut expected = (position == 0).then_some(segment.base);
     while position < segment.size {
         let header = header_at(blocks, file, segment, position)?;
         let size = header.size() as u64;
@@ -338,17 +342,23 @@ pub(crate) fn walk(
             ));
         }
         let offsets = header.base_offset..header.next_offset();
-        if offsets.start < expected || offsets.end > segment.end.0 || offsets.is_empty() {
+        let least = expected.unwrap_or(segment.base);
+        if offsets.start < least || offsets.end > segment.end.0 || offsets.is_empty() {
             return Err(corrupt(
                 segment,
                 position,
                 "the batch's offsets are out of order or out of range",
             ));
         }
-        expected = offsets.end;
-        if wanted(&header) {
-            return Ok(Some(Located { position, header }));
+        let batch = Located {
+            position,
+            header,
+            expected: Offset(expected.unwrap_or(offsets.start)),
+        };
+        if wanted(&batch) {
+            return Ok(Some(batch));
         }
+        expected = Some(offsets.end);
         position += size;
     }
     Ok(None)

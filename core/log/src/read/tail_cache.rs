@@ -1,36 +1,32 @@
-//! A cache of the most recently written batches, which serves readers at the end of the log without
-//! any disk lookup.
-//!
-//! It holds the position of every batch, but the bytes of only the smaller ones. A large batch is
-//! still in the page cache, and the kernel sends it from there more cheaply than it can copy it
-//! from user space.
+//! A cache of the most recently written batches, which serves readers at the end of the log. Its
+//! bytes were checked when they were appended and have not been on a disk, so they need no
+//! verification.
 //!
 //! Invariants:
 //! - Contiguous batches: the batches are contiguous in offsets, and also in position within a file.
 //! - Owned buffers: the cache holds copies. A slice of a request or a fetch response would keep a
 //!   receive buffer of unknown size alive.
 //! - Exact accounting: a buffer is charged in full until its last batch is evicted.
-//! - Exact parts: an in-memory part of a read keeps no more than its own bytes alive.
+//! - Exact parts: a part of a read keeps no more than its own bytes alive.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_machine::{File, Offset, Part, Parts, Switch, is_sparse, shrink};
+use ottla_machine::{File, Offset, Part, Parts, Switch, Time, is_sparse, shrink};
 use ottla_record::Header;
 
-use crate::limits::{BUFFER_OVERHEAD_BYTES, CACHE_BYTES};
-use crate::{FileRanges, Slice};
+use crate::Slice;
+use crate::limits::{BUFFER_OVERHEAD_BYTES, CACHE_BYTES, CACHE_MS, QUIET_CACHE_BYTES};
 
 /// The number of batches that a lookup checks from the end before it searches all of them.
 const NEWEST: usize = 4;
 
-/// The cached form of a batch's bytes.
+/// The bytes of a batch, which start at position `at` of a buffer that consecutive batches may share.
 #[derive(Clone, Debug)]
-pub(crate) enum CachedBytes {
-    /// The batch starts at position `at` of a buffer that consecutive batches share.
-    Shared { buffer: Bytes, at: usize },
-    /// No bytes are cached; the batch is sent from its file.
-    Place,
+pub(crate) struct CachedBytes {
+    pub(crate) buffer: Bytes,
+    pub(crate) at: usize,
 }
 
 /// The part of a batch's header that decides whether a share group delivers its records.
@@ -61,17 +57,17 @@ pub(crate) struct Cached {
     pub(crate) position: u64,
     pub(crate) len: u32,
     pub(crate) kind: BatchKind,
+    pub(crate) appended_at: Time,
     pub(crate) held: CachedBytes,
 }
 
 impl Cached {
     /// The memory that evicting the batch frees, after all earlier ones.
     fn charge(&self) -> usize {
-        match &self.held {
-            CachedBytes::Shared { buffer, at } if at + self.len as usize == buffer.len() => {
-                size_of::<Cached>() + buffer.len() + BUFFER_OVERHEAD_BYTES
-            }
-            _ => size_of::<Cached>(),
+        let CachedBytes { buffer, at } = &self.held;
+        match at + self.len as usize == buffer.len() {
+            true => size_of::<Cached>() + buffer.len() + BUFFER_OVERHEAD_BYTES,
+            false => size_of::<Cached>(),
         }
     }
 
@@ -105,7 +101,14 @@ impl TailCache {
             assert!(follows, "contiguous batches: {batch:?} after {last:?}");
         }
         self.bytes += batch.charge();
+        let now = batch.appended_at;
         self.batches.push_back(batch);
+        let is_old = |it: &Cached| it.appended_at.after_ms(CACHE_MS) < now;
+        while QUIET_CACHE_BYTES < self.bytes
+            && let Some(oldest) = self.batches.pop_front_if(|it| is_old(it))
+        {
+            self.bytes -= oldest.charge();
+        }
         self.evict(CACHE_BYTES.of(switch));
     }
 
@@ -165,51 +168,46 @@ impl TailCache {
     }
 
     /// Returns complete batches below `upto`, starting with the one that contains `from`.
-    /// Returns `None` if that batch is not cached or its file is no longer open.
+    /// Returns `None` if that batch is not cached, or its segment may not be served.
     pub(crate) fn read(
         &self,
         from: Offset,
         upto: Offset,
         max_bytes: usize,
         at_least_one: bool,
-        is_open: impl Fn(&Cached) -> bool,
+        may_serve: impl Fn(&Cached) -> bool,
     ) -> Option<Slice> {
         let first = self.find(from)?;
         let mut parts = Parts::default();
         let mut next = from;
         let mut left = max_bytes;
-        let mut run = Run::None;
-        let mut opened = None;
-        let mut ranges = FileRanges::default();
+        let mut run: Option<Run<'_>> = None;
+        let mut served = None;
         for (i, batch) in self.batches.range(first..).enumerate() {
             let len = batch.len as usize;
             if batch.next > upto || (len > left && !(i == 0 && at_least_one)) {
                 break;
             }
-            if opened != Some(batch.file) {
-                if !is_open(batch) {
+            if served != Some(batch.file) {
+                if !may_serve(batch) {
                     if i == 0 {
                         return None;
                     }
                     break;
                 }
-                opened = Some(batch.file);
+                served = Some(batch.file);
             }
             left = left.saturating_sub(len);
             next = batch.next;
-            ranges.push(batch.file, batch.position, batch.len);
-            if !run.goes_on(batch) {
-                run.end(&mut parts);
-                run = Run::of(batch);
+            if !run.as_mut().is_some_and(|it| it.extend(batch)) {
+                parts.0.extend(run.replace(Run::of(batch)).map(Run::part));
             }
         }
-        run.end(&mut parts);
+        parts.0.extend(run.map(Run::part));
         Some(Slice {
-            follows_gap: false,
             parts,
             next,
-            ranges,
-            unparsed_end: None,
+            ..Slice::default()
         })
     }
 
@@ -229,57 +227,33 @@ impl TailCache {
     }
 }
 
-/// A run of adjacent batches that is being merged into one response part.
-enum Run<'a> {
-    None,
-    /// The start and end of a range of a shared buffer.
-    Shared(&'a Bytes, usize, usize),
-    /// The start and end of a range of a file.
-    Place(File, u64, u64),
+/// Adjacent batches of one buffer, which form one part of a response.
+struct Run<'a> {
+    buffer: &'a Bytes,
+    range: Range<usize>,
 }
 
 impl<'a> Run<'a> {
     fn of(batch: &'a Cached) -> Run<'a> {
-        match &batch.held {
-            CachedBytes::Shared { buffer, at } => Run::Shared(buffer, *at, at + batch.len as usize),
-            CachedBytes::Place => Run::Place(batch.file, batch.position, batch.end()),
-        }
+        let CachedBytes { buffer, at } = &batch.held;
+        let range = *at..at + batch.len as usize;
+        Run { buffer, range }
     }
 
-    /// Extends the run with `batch` if it is adjacent, and returns whether it was.
-    fn goes_on(&mut self, batch: &Cached) -> bool {
-        match (self, &batch.held) {
-            (Run::Shared(run, _, end), CachedBytes::Shared { buffer, at })
-                if end == at && run.as_ptr() == buffer.as_ptr() =>
-            {
-                *end += batch.len as usize;
-                true
-            }
-            (Run::Place(file, _, end), CachedBytes::Place)
-                if *file == batch.file && *end == batch.position =>
-            {
-                *end = batch.end();
-                true
-            }
-            _ => false,
+    /// Adds `batch` if it is adjacent, and returns whether it was.
+    fn extend(&mut self, batch: &Cached) -> bool {
+        let CachedBytes { buffer, at } = &batch.held;
+        let is_adjacent = self.range.end == *at && self.buffer.as_ptr() == buffer.as_ptr();
+        if is_adjacent {
+            self.range.end += batch.len as usize;
         }
+        is_adjacent
     }
 
-    fn end(self, parts: &mut Parts) {
-        match self {
-            Run::None => {}
-            Run::Shared(buffer, 0, end) if end == buffer.len() => {
-                parts.push(Part::Bytes(buffer.clone()));
-            }
-            Run::Shared(buffer, start, end) => {
-                parts.push(Part::Bytes(Bytes::copy_from_slice(&buffer[start..end])));
-            }
-            Run::Place(file, position, end) => parts.push(Part::File {
-                file,
-                position,
-                // A segment is rolled before its positions exceed 31 bits.
-                length: (end - position) as u32,
-            }),
-        }
+    fn part(self) -> Part {
+        Part::Bytes(match self.range.len() == self.buffer.len() {
+            true => self.buffer.clone(),
+            false => Bytes::copy_from_slice(&self.buffer[self.range]),
+        })
     }
 }

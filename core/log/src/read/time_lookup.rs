@@ -89,8 +89,8 @@ impl Log {
         let relative = indexed.max(start);
         let mut position = floor(blocks, segment, opened, relative)?;
         loop {
-            let located = walk(blocks, opened.file, segment, position, |header| {
-                newest_timestamp(header) >= ts && header.next_offset() > self.start.0
+            let located = walk(blocks, opened.file, segment, position, |it| {
+                newest_timestamp(&it.header) >= ts && it.header.next_offset() > self.start.0
             })?;
             let Some(located) = located else {
                 return Ok(None);
@@ -99,7 +99,7 @@ impl Log {
                 return Ok(Some(found));
             }
             // The header's maximum timestamp was larger than that of any remaining record.
-            position = located.position + located.header.size() as u64;
+            position = located.end();
         }
     }
 
@@ -169,6 +169,9 @@ impl Log {
             return Ok(seen.break_value());
         }
         let batch = Batch::parse(&bytes).map_err(corrupt)?;
+        if !batch.crc_is_right() {
+            return Err(corrupt(Malformed::Crc));
+        }
         let records = batch.stream(0).map_err(corrupt)?;
         let seen = records.each(|it| kept(header.offset_of(it), header.timestamp_of(it)));
         seen.map_err(corrupt)
@@ -186,6 +189,9 @@ pub(crate) fn time(bytes: &[u8; TIME]) -> (i64, i64) {
 /// Extracts the offset and timestamp of every record in a compressed batch, which is all that a
 /// lookup by time needs.
 pub(crate) fn times(batch: Batch<'_>) -> Result<Bytes, Malformed> {
+    if !batch.crc_is_right() {
+        return Err(Malformed::Crc);
+    }
     let header = batch.header();
     let limit = decompression_limit(header.size());
     let mut times = Vec::with_capacity(noted(header, limit, TIME)?);

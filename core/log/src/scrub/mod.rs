@@ -16,22 +16,25 @@ mod aborts;
 mod audit;
 mod fill;
 mod replacement;
+mod verification;
 
 use std::collections::BTreeSet;
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 
 use ottla_machine::{Dir, Emit, Fault, File, Name, Offset};
 
 pub use audit::Audit;
 pub use fill::{Fill, FillPart, Unusable};
 pub use replacement::Patched;
+pub use verification::{Verification, Verified};
 
 use self::aborts::SeenTransactions;
+use self::verification::Purpose;
 use crate::disk::file_names::name;
 use crate::limits::VERIFY_BYTES;
 use crate::segments::Segment;
 use crate::verifier::{CorruptRange, Expectations, Verifier};
-use crate::{Log, LogEvent, LogPhase};
+use crate::{Extent, Log, LogEvent, LogPhase};
 
 /// A segment's file as it was at one time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,26 +58,6 @@ impl SegmentFile {
     /// The name of its repaired copy. Opening a log removes such a file.
     pub fn copy_name(&self) -> Name {
         name(self.base.0, "log.tmp")
-    }
-}
-
-/// The verification of a segment of an open log, or of the result of a read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verification {
-    /// It requests the reads, whose results go to [`crate::LogJob::Verify`].
-    pub verifier: Verifier,
-    /// Present if all earlier batches of the log have been seen.
-    transactions: Option<SeenTransactions>,
-}
-
-impl Verification {
-    pub(crate) fn on_read(&mut self, bytes: &[u8]) {
-        self.verifier.on_read(bytes, |it| {
-            if let Some(transactions) = &mut self.transactions {
-                transactions.add(it.batch);
-            }
-            ControlFlow::Continue(())
-        });
     }
 }
 
@@ -136,7 +119,7 @@ impl Log {
         let segment = served.find(|it| self.is_current(&self.file_of(it)))?;
         let verification = Verification {
             verifier: self.verifier(segment),
-            transactions: self.transactions_before(segment.base),
+            purpose: Purpose::Scrub(self.transactions_before(segment.base)),
         };
         Some((self.file_of(segment), verification))
     }
@@ -168,28 +151,13 @@ impl Log {
         (*file == self.file_of(previous)).then(|| transactions.clone())
     }
 
-    /// Starts verifying the bytes that a read at the offset `from` has returned. Unless `always`
-    /// or `log.verify.on.fetch` is set, returns `None` for recent writes to the active segment.
-    pub fn verify_read(
-        &self,
-        file: File,
-        bytes: Range<u64>,
-        from: Offset,
-        always: bool,
-    ) -> Option<Verification> {
-        let segment = self.open_segment(file)?;
-        let is_sealed = segment.base < self.written_position().0.0;
-        let always = always || is_sealed || self.config.verify_on_fetch;
-        (always || bytes.start < segment.unverified).then(|| Verification {
-            verifier: self.verifier(segment).within(bytes, from),
-            transactions: None,
-        })
-    }
-
-    /// Makes later reads verify all that has been written so far, because it may leave the page cache.
-    pub fn distrust_written(&mut self) {
-        if let Some(active) = self.active_mut() {
-            active.unverified = active.size;
+    /// Starts verifying the extent of a read, which the log has just returned.
+    pub fn verify_read(&self, extent: &Extent) -> Verification {
+        let segment = self.open_segment(extent.file);
+        let verifier = self.verifier(segment.expect("the segment of a read is open"));
+        Verification {
+            verifier: verifier.within(extent.bytes.clone(), extent.expected),
+            purpose: Purpose::Read(Verified::at(extent)),
         }
     }
 
@@ -226,7 +194,9 @@ impl Log {
         let is_active = self.written_position().0 == file.base;
         let verifier = verification.verifier;
         self.scrub.distrusts_epochs |= verifier.has_refuted_epochs();
-        let transactions = verification.transactions;
+        let Purpose::Scrub(transactions) = verification.purpose else {
+            unreachable!("the verification of a read covers no entire segment");
+        };
         if let Some(mut transactions) = transactions.filter(|_| verifier.corruption().is_none()) {
             self.correct_aborts(file.base.0, &mut transactions, fx);
             self.scrub.in_order = (!is_active).then(|| Box::new((*file, transactions)));

@@ -85,8 +85,6 @@ pub(crate) struct Segment {
     /// The file position up to which disk space is preallocated.
     pub(crate) allocated: u64,
     pub(crate) opened: Option<Opened>,
-    /// The size of the prefix that this process has not written or verified recently.
-    pub(crate) unverified: u64,
     /// The corrupt ranges that the last verification found, in order.
     pub(crate) corrupt: Vec<CorruptRange>,
 }
@@ -107,7 +105,6 @@ impl Segment {
             since: 0,
             allocated: size,
             opened: None,
-            unverified: size,
             corrupt: Vec::new(),
         }
     }
@@ -134,7 +131,6 @@ impl Segment {
     pub(crate) fn begin(&mut self, file: File) {
         self.end = Offset(self.base);
         self.size = 0;
-        self.unverified = 0;
         self.newest = None;
         self.certainty = Certainty::Scanned;
         self.first_timestamp = None;

@@ -132,6 +132,20 @@ fn one_invalid_batch_rejects_all_copies_of_its_request() {
 }
 
 #[test]
+fn compressed_copy_is_validated_in_any_topic() {
+    for compression in Compression::ALL {
+        let settings = BuilderSettings {
+            compression,
+            ..BuilderSettings::default()
+        };
+        let miscounted = sealed(batch(settings, &[1, 2]), 57, &1i32.to_be_bytes());
+        let mut world = World::new(LogConfig::default());
+        let rejection = copy(&mut world, [plain(&[0]), miscounted].concat()).unwrap_err();
+        assert_eq!(rejection.kind, RejectionKind::InvalidRecord);
+    }
+}
+
+#[test]
 fn plain_batch_inside_a_transaction_is_rejected() {
     let settings = BuilderSettings {
         producer_id: 7,

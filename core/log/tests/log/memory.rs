@@ -1,8 +1,8 @@
 //! The memory that a log retains after its writes, and that its reads keep alive.
 
 use bytes::Bytes;
-use ottla_log::limits::CACHE_BYTES;
-use ottla_log::{CacheAllowance, LogConfig, Slice};
+use ottla_log::limits::{CACHE_BYTES, CACHE_MS, QUIET_CACHE_BYTES};
+use ottla_log::{LogConfig, Slice};
 use ottla_machine::{Offset, Part};
 
 use crate::harness::{World, plain};
@@ -39,9 +39,9 @@ fn written_batch_does_not_keep_its_receive_buffer_alive() {
 
 #[test]
 fn cache_retains_only_the_end_of_a_large_write() {
-    let mut world = after_burst(1_000, 1_000);
+    let mut world = after_burst(10_000, 1_000);
     assert!((CACHE_BYTES.most() / 2..CACHE_BYTES.most() * 2).contains(&world.log.cached_bytes()));
-    let slice = read_cached(&world, 950);
+    let slice = read_cached(&world, 9_950);
     world.log.trim_cache(0);
     assert_eq!(world.log.cached_bytes(), 0);
     for part in slice.parts.0 {
@@ -62,31 +62,44 @@ fn cache_frees_a_shared_buffer_only_with_its_last_batch() {
 }
 
 #[test]
-fn cache_holds_only_the_positions_of_large_batches() {
-    assert!((1..1_000).contains(&after_burst(2, 50_000).log.cached_bytes()));
+fn cache_holds_large_batches_up_to_its_limit() {
+    assert!((100_000..101_000).contains(&after_burst(2, 50_000).log.cached_bytes()));
+    let world = after_burst(20, 1_000_000);
+    assert!(world.log.cached_bytes() < CACHE_BYTES.most() + 10_000);
+    assert_eq!(read_cached(&world, 15).extent, None);
 }
 
 #[test]
-fn read_beyond_the_allowance_becomes_file_ranges_with_the_same_bytes() {
-    let mut world = World::new(LogConfig::default());
-    for len in [100, 9_000, 100, 5_000, 100] {
+fn cache_shrinks_when_the_traffic_falls() {
+    let mut world = after_burst(2_000, 1_000);
+    world.now.mono = world.now.mono.after_ms(CACHE_MS + 1);
+    world.append(plain(1, 1_000, 999_000), 0).expect("appended");
+    world.run();
+    let quiet = QUIET_CACHE_BYTES / 2..QUIET_CACHE_BYTES * 2;
+    assert!(quiet.contains(&world.log.cached_bytes()));
+}
+
+#[test]
+fn batch_that_exceeds_the_cache_is_read_from_its_file() {
+    let mut world = World::new(LogConfig {
+        max_message_bytes: 2 * CACHE_BYTES.most(),
+        ..LogConfig::default()
+    });
+    for len in [100, CACHE_BYTES.most(), 100] {
         world.append(plain(1, len, 999_000), 0).expect("appended");
     }
     world.run();
-    let cached = read_cached(&world, 0);
-    let mut allowance = CacheAllowance(6_000);
-    let mut admit = || allowance.admit(cached.parts.clone(), cached.ranges.clone());
-    assert_eq!(admit(), cached.parts);
-    let from_files = admit();
-    assert!(matches!(from_files.0[..], [Part::File { .. }]));
-    assert_eq!(world.bytes_of(&from_files), world.bytes_of(&cached.parts));
+    assert!(world.log.cached_bytes() < 10_000);
+    assert_eq!(world.contents().len(), 3);
 }
 
 #[test]
 fn queues_shrink_after_a_burst() {
     let mut world = after_burst(5_000, 1);
     for _ in 0..30 {
-        world.append(plain(1, 7_000, 999_000), 0).expect("appended");
+        world
+            .append(plain(1, 400_000, 999_000), 0)
+            .expect("appended");
         world.run();
         world.log.check();
     }

@@ -184,22 +184,52 @@ fn large(count: i64) -> (World, Vec<(i64, Vec<u8>)>) {
 }
 
 #[test]
-fn large_batches_of_the_active_segment_are_returned_as_file_ranges_without_a_read() {
-    let (world, model) = large(8);
-    let size = model[0].1.len();
+fn large_batches_are_read_from_memory_across_segments() {
+    let (mut world, model) = large(8);
+    let max_bytes = model[0].1.len() * 5 / 2;
     for (at, (base, _)) in model.iter().enumerate() {
-        let (log, max_bytes) = (&world.log, size * 2 + size / 2);
+        let log = &world.log;
         let slice = log.read(&world.blocks, Offset(*base), log.written(), max_bytes, true);
-        // Each segment has two batches. The cache does not serve those of sealed segments.
-        if at < 6 {
-            assert!(matches!(slice, Err(Absent::Block(_))));
-            continue;
-        }
-        let slice = slice.expect("remembered");
-        assert_eq!(slice.parts.len(), (model.len() - at) * size);
-        assert_eq!(slice.parts.0.len(), 1);
-        let ranges = |part: &Part| matches!(part, Part::File { .. });
-        assert!(slice.parts.0.iter().all(ranges));
+        let slice = slice.expect("cached");
+        assert!(slice.parts.0.iter().all(|it| matches!(it, Part::Bytes(_))));
+        let expected = model[at..].iter().take(2).flat_map(|it| it.1.clone());
+        assert_eq!(world.bytes_of(&slice.parts), Vec::from_iter(expected));
+    }
+}
+
+#[test]
+fn raised_base_offset_is_found_by_a_read_that_starts_inside_the_batch() {
+    let (mut world, _) = large(4);
+    world.log.trim_cache(0);
+    let path = "t-0/00000000000000000000.log";
+    let file = world.disk.media.status(path).expect("a segment").node;
+    // The first batch now claims the offsets 1 to 3.
+    (world.disk.media.rot(file, 7, 8, |_| 1)).expect("a file");
+    let slice = world.ask(|log, blocks| log.read(blocks, Offset(3), Offset(12), 1, true));
+    let extent = slice.expect("located").extent.expect("a file range");
+    let mut verification = world.log.verify_read(&extent);
+    let bytes = world.disk.bytes(path).expect("a segment");
+    while let Some((at, len)) = verification.verifier.next_read() {
+        verification.on_read(&bytes.slice(at as usize..at as usize + len as usize));
+    }
+    assert!(verification.verifier.corruption().is_some());
+    assert_eq!(verification.into_verified().size(), 0);
+}
+
+#[test]
+fn corrupt_last_offset_is_not_taken_for_a_gap() {
+    const LAST_OFFSET_DELTA: u64 = 26;
+    let (mut world, model) = large(4);
+    world.log.trim_cache(0);
+    let file = world.disk.media.status("t-0/00000000000000000000.log");
+    let file = file.expect("a segment").node;
+    // Both batches of the segment now seem to have one record instead of three.
+    for at in [0, model[0].1.len() as u64].map(|it| it + LAST_OFFSET_DELTA) {
+        (world.disk.media.rot(file, at, at + 1, |_| 2)).expect("a file");
+    }
+    for from in [1, 2] {
+        let read = world.read(from, 12, 1 << 20);
+        assert!(matches!(read, Err(Absent::Corrupt(..))), "{from}");
     }
 }
 

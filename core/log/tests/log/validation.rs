@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use ottla_log::{AppendRejection, LogConfig, LogProduct, Origin, Prepared, RejectionKind};
 use ottla_machine::{Job, LeaderEpoch};
-use ottla_record::{Batch, Builder, BuilderSettings, Compression, TimestampType, crc32c};
+use ottla_record::{
+    Batch, Builder, BuilderSettings, Compression, HEADER_LEN, TimestampType, compress, crc32c,
+};
 
 use crate::harness::{World, plain};
 
@@ -223,21 +225,21 @@ fn timestamps_out_of_range_are_reported_per_record() {
     let rejection = validated(config.clone(), hidden, false).expect_err("refused");
     assert_eq!(rejection.kind, RejectionKind::InvalidTimestamp);
     assert_eq!(rejection.record_errors[0].0, 1);
-    // An out-of-range maximum in the header also causes the records to be read.
-    let shallow = LogConfig {
+    // The header cannot hide a record.
+    let unbounded = LogConfig {
         timestamp_before_max_ms: i64::MAX,
         ..config.clone()
     };
     let late = built(zstd, &[(999_000, None), (1_005_001, None)]);
-    for claimed in [1_005_001i64, -1, 900_000] {
+    for claimed in [1_005_001i64, -1, 900_000, 999_000] {
         let late = sealed(late.clone(), 35, &claimed.to_be_bytes());
-        let rejection = validated(shallow.clone(), late, false).expect_err("refused");
+        let rejection = validated(unbounded.clone(), late, false).expect_err("refused");
         assert_eq!(rejection.kind, RejectionKind::InvalidTimestamp);
         assert_eq!(rejection.record_errors[0].0, 1, "claimed: {claimed}");
     }
     let fair = built(zstd, &[(999_000, None)]);
     let fair = sealed(fair, 35, &9_000_000i64.to_be_bytes());
-    assert!(validated(shallow, fair, false).is_ok());
+    assert!(validated(unbounded, fair, false).is_ok());
     let packed = built(zstd, &[(1_005_001, None)]);
     assert_eq!(
         rejected(config.clone(), packed.clone()),
@@ -274,22 +276,77 @@ fn compacted_topic_requires_keys_in_compressed_batches_too() {
     }
 }
 
-#[test]
-fn compressed_header_is_trusted_unless_validation_is_strict() {
-    let packed = built(
-        BuilderSettings {
-            compression: Compression::Gzip,
-            ..BuilderSettings::default()
-        },
-        &[(999_000, None), (999_000, None)],
-    );
-    let lying = sealed(sealed(packed, 23, &[0, 0, 0, 4]), 57, &[0, 0, 0, 5]);
-    assert!(validated(LogConfig::default(), lying.clone(), false).is_ok());
-    let strict = LogConfig {
-        strict_validation: true,
-        ..LogConfig::default()
+/// A record without a key and with an empty value, whose timestamp is the batch's.
+fn record(offset_delta: u8) -> Vec<u8> {
+    vec![12, 0, 0, 2 * offset_delta, 1, 0, 0]
+}
+
+/// A batch with a right checksum that claims two records, and has this payload.
+fn with_payload(compression: Compression, payload: &[u8]) -> Vec<u8> {
+    let settings = BuilderSettings {
+        compression,
+        ..BuilderSettings::default()
     };
-    assert_eq!(rejected(strict, lying), RejectionKind::InvalidRecord);
+    let header = built(settings, &[(999_000, None), (999_000, None)]);
+    let batch = [&header[..HEADER_LEN], payload].concat();
+    let length = batch.len() as i32 - 12;
+    sealed(batch, 8, &length.to_be_bytes())
+}
+
+#[test]
+fn malformed_records_are_rejected_in_every_codec() {
+    let after_first = |second: &[u8]| [&record(0)[..], second].concat();
+    let cases = [
+        ("too few", record(0)),
+        ("too many", [record(0), record(1), record(2)].concat()),
+        ("trailing bytes", [record(0), record(1), vec![0]].concat()),
+        ("a torn record", after_first(&record(1)[..5])),
+        ("a repeated offset", after_first(&record(0))),
+        ("attributes", after_first(&[12, 0x80, 0, 2, 1, 0, 0])),
+        (
+            "a header key",
+            after_first(&[18, 0, 0, 2, 1, 0, 2, 2, 0xff, 0]),
+        ),
+        (
+            "33 bits",
+            after_first(&[20, 0, 0, 0x82, 0x80, 0x80, 0x80, 0x10, 1, 0, 0]),
+        ),
+    ];
+    for codec in Compression::ALL {
+        let intact = compress(codec, None, &after_first(&record(1)));
+        assert!(validated(LogConfig::default(), with_payload(codec, &intact), false).is_ok());
+        let records = (cases.iter()).map(|(what, it)| (*what, compress(codec, None, it)));
+        let truncated = (0..intact.len()).map(|len| ("truncated", intact[..len].to_vec()));
+        let trailing = ("garbage after the stream", [&intact[..], b"junk"].concat());
+        for (what, payload) in records.chain(truncated).chain([trailing]) {
+            let kind = rejected(LogConfig::default(), with_payload(codec, &payload));
+            assert_eq!(kind, RejectionKind::InvalidRecord, "{codec:?}: {what}");
+        }
+    }
+}
+
+#[test]
+fn stream_that_some_client_cannot_read_is_compressed_again() {
+    use Compression::{Gzip, Lz4, Snappy, Zstd};
+    let records = [record(0), record(1)].concat();
+    let joined =
+        |codec, at: usize| [&records[..at], &records[at..]].map(|it| compress(codec, None, it));
+    let mut other_version = compress(Snappy, None, &records);
+    other_version[11] = 2;
+    let lz4 = compress(Lz4, None, &records);
+    let cases = [
+        (Gzip, joined(Gzip, 7).concat()),
+        (Gzip, joined(Gzip, 0).concat()),
+        (Zstd, joined(Zstd, 7).concat()),
+        (Snappy, other_version),
+        // An empty uncompressed block follows the frame's header.
+        (Lz4, [&lz4[..7], &[0, 0, 0, 0x80], &lz4[7..]].concat()),
+    ];
+    for (codec, payload) in cases {
+        let stored = validated(LogConfig::default(), with_payload(codec, &payload), false);
+        let expected = with_payload(codec, &compress(codec, None, &records));
+        assert_eq!(stored.expect("accepted")[16..], expected[16..], "{codec:?}");
+    }
 }
 
 #[test]
@@ -322,7 +379,7 @@ fn missing_or_old_max_timestamp_is_computed_from_compressed_records() {
         };
         let mixed = built(settings, &[(5_000, None), (999_000, None), (7_000, None)]);
         let stray = sealed(mixed.clone(), 22, &[8 | compression.bits() as u8]);
-        for claimed in [-1i64, 5_000, 7_000, 989_999, 1_010_001] {
+        for claimed in [-1i64, 5_000, 7_000, 989_999, 998_000, 1_000_000, 1_010_001] {
             for batch in [&mixed, &stray] {
                 let batch = sealed(batch.clone(), 35, &claimed.to_be_bytes());
                 let stored = validated(LogConfig::default(), batch, false).expect("accepted");
@@ -336,16 +393,20 @@ fn missing_or_old_max_timestamp_is_computed_from_compressed_records() {
 }
 
 #[test]
-fn oversized_compressed_batch_without_timestamp_gets_the_current_time() {
+fn decompression_bomb_is_rejected_unless_the_topic_accepts_its_size() {
     let mut builder = Builder::new(BuilderSettings {
-        compression: Compression::Gzip,
+        compression: Compression::Zstd,
         ..BuilderSettings::default()
     });
     builder.append(999_000, None, Some(&vec![0; 41 << 20]), &[]);
-    let untimed = sealed(builder.finish().to_vec(), 35, &(-1i64).to_be_bytes());
-    let stored = validated(LogConfig::default(), untimed, false).expect("accepted");
-    let batch = Batch::parse(&stored).expect("a batch");
-    assert_eq!(batch.header().max_timestamp, 1_000_000);
+    let bomb = builder.finish().to_vec();
+    let kind = rejected(LogConfig::default(), bomb.clone());
+    assert_eq!(kind, RejectionKind::TooLarge);
+    let generous = LogConfig {
+        max_message_bytes: 42 << 20,
+        ..LogConfig::default()
+    };
+    assert!(validated(generous, bomb, false).is_ok());
 }
 
 #[test]

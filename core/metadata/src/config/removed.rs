@@ -1,10 +1,10 @@
-//! Broker settings that Kafka has removed, with the release that removed each and what to do.
+//! Broker settings that Kafka or Ottla has removed, with the release that removed each and what to do.
 
 /// A removed setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removed {
-    /// The first version of Kafka without it.
-    pub since: &'static str,
+    /// When it was removed, for messages: "in Kafka 4.0".
+    pub when: &'static str,
     /// The remedy, for messages.
     pub advice: &'static str,
     /// It set the address that clients connect to, so ignoring it would make the node unreachable.
@@ -17,68 +17,90 @@ const DELETE: &str = "delete it";
 const REMOVED: &[(&str, &str, &str)] = &[
     (
         "broker.id.generation.enable",
-        "4.0",
+        "in Kafka 4.0",
         "set node.id on every node instead",
     ),
     (
         "control.plane.listener.name",
-        "4.0",
+        "in Kafka 4.0",
         "use controller.listener.names instead",
     ),
-    ("controlled.shutdown.max.retries", "4.0", DELETE),
-    ("controlled.shutdown.retry.backoff.ms", "4.0", DELETE),
-    ("controller.message.queue.size", "0.9", DELETE),
+    ("controlled.shutdown.max.retries", "in Kafka 4.0", DELETE),
+    (
+        "controlled.shutdown.retry.backoff.ms",
+        "in Kafka 4.0",
+        DELETE,
+    ),
+    ("controller.message.queue.size", "in Kafka 0.9", DELETE),
     (
         "delegation.token.master.key",
-        "4.0",
+        "in Kafka 4.0",
         "it was renamed to delegation.token.secret.key",
     ),
-    ("eligible.leader.replicas.enable", "4.0", DELETE),
-    ("group.coordinator.new.enable", "4.0", DELETE),
+    ("eligible.leader.replicas.enable", "in Kafka 4.0", DELETE),
+    ("group.coordinator.new.enable", "in Kafka 4.0", DELETE),
     (
         "inter.broker.protocol.version",
-        "4.0",
+        "in Kafka 4.0",
         "delete it; the metadata.version feature replaces it",
     ),
-    ("leader.imbalance.per.broker.percentage", "4.0", DELETE),
+    (
+        "leader.imbalance.per.broker.percentage",
+        "in Kafka 4.0",
+        DELETE,
+    ),
     (
         "log.message.downconversion.enable",
-        "4.0",
+        "in Kafka 4.0",
         "delete it; records are never down-converted",
     ),
     (
         "log.message.format.version",
-        "4.0",
+        "in Kafka 4.0",
         "delete it; only message format 2 is supported",
     ),
     (
         "log.message.timestamp.difference.max.ms",
-        "4.0",
+        "in Kafka 4.0",
         "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms instead",
     ),
     (
+        "log.verify.on.fetch",
+        "after Ottla 0.4.0",
+        "delete it; records from a file are always verified",
+    ),
+    (
         "offsets.commit.required.acks",
-        "4.0",
+        "in Kafka 4.0",
         "delete it; offset commits always use acks=all",
     ),
     (
         "password.encoder.",
-        "4.0",
+        "in Kafka 4.0",
         "delete it; ZooKeeper is not used",
     ),
-    ("quota.consumer.default", "3.0", DELETE),
-    ("quota.producer.default", "3.0", DELETE),
+    (
+        "produce.batch.validation",
+        "after Ottla 0.4.0",
+        "delete it; every produced batch is validated",
+    ),
+    ("quota.consumer.default", "in Kafka 3.0", DELETE),
+    ("quota.producer.default", "in Kafka 3.0", DELETE),
     (
         "replica.lag.max.messages",
-        "0.9",
+        "in Kafka 0.9",
         "use replica.lag.time.max.ms instead",
     ),
     (
         "reserved.broker.max.id",
-        "4.0",
+        "in Kafka 4.0",
         "set node.id on every node instead",
     ),
-    ("zookeeper.", "4.0", "delete it; ZooKeeper is not used"),
+    (
+        "zookeeper.",
+        "in Kafka 4.0",
+        "delete it; ZooKeeper is not used",
+    ),
 ];
 
 /// Address settings, all removed in Kafka 3.0.
@@ -95,19 +117,19 @@ const ADDRESSES: &[(&str, &str)] = &[
     ("port", "use listeners=PLAINTEXT://HOST:PORT"),
 ];
 
-/// Looks up a broker setting that Kafka has removed.
+/// Looks up a broker setting that has been removed.
 pub fn removed(name: &str) -> Option<Removed> {
     if let Some((_, advice)) = ADDRESSES.iter().find(|(key, _)| *key == name) {
         return Some(Removed {
-            since: "3.0",
+            when: "in Kafka 3.0",
             advice,
             sets_address: true,
         });
     }
     let is_it = |key: &str| name == key || (key.ends_with('.') && name.starts_with(key));
-    let (_, since, advice) = REMOVED.iter().find(|(key, ..)| is_it(key))?;
+    let (_, when, advice) = REMOVED.iter().find(|(key, ..)| is_it(key))?;
     Some(Removed {
-        since,
+        when,
         advice,
         sets_address: false,
     })
@@ -123,7 +145,7 @@ mod tests {
         for key in definitions(Scope::Broker) {
             assert_eq!(removed(key.name), None, "{}", key.name);
         }
-        assert!(removed("zookeeper.connect").is_some_and(|gone| gone.since == "4.0"));
+        assert!(removed("zookeeper.connect").is_some_and(|gone| gone.when == "in Kafka 4.0"));
         assert!(removed("port").is_some_and(|gone| gone.sets_address));
         assert_eq!(removed("zookeeper"), None);
         // The keys that the remedies name must exist.

@@ -31,6 +31,12 @@ const CONTENT_CHECKSUM: u8 = 0b0000_0100;
 const STORED: u32 = 1 << 31;
 /// The maximum number of output bytes per compressed byte.
 const MAX_RATIO: usize = 255;
+/// The length of a match whose length field is 0.
+const MIN_MATCH: usize = 4;
+/// The least number of literals after a block's last match.
+const LAST_LITERALS: usize = 5;
+/// The least distance from the start of that match to the end of the block.
+const LAST_MATCH_DISTANCE: usize = 12;
 
 /// A parsed frame header.
 struct Frame {
@@ -72,6 +78,61 @@ pub(super) fn decompress(compressed: &[u8], limit: usize) -> Result<Decompressed
     } else {
         Err(Malformed::Decompression)
     }
+}
+
+/// Whether Java and liblz4 accept every block. Both are stricter than the decoder here.
+pub(super) fn is_portable(compressed: &[u8]) -> Result<bool, Malformed> {
+    let mut cursor = Cursor(compressed);
+    let frame = frame(&mut cursor)?;
+    loop {
+        let length = word(&mut cursor)?;
+        if length == 0 {
+            return Ok(true);
+        }
+        let block = take(&mut cursor, (length & !STORED) as usize)?;
+        // Java takes an empty block for the end, and no reader has space for an expanded one.
+        if !(1..=frame.block_max).contains(&block.len()) {
+            return Ok(false);
+        }
+        if length & STORED == 0 && !has_regular_end(block)? {
+            return Ok(false);
+        }
+        if frame.block_checksum {
+            word(&mut cursor)?;
+        }
+    }
+}
+
+/// Whether a compressed block ends as the format requires. liblz4 relies on that for its speed.
+fn has_regular_end(block: &[u8]) -> Result<bool, Malformed> {
+    let mut cursor = Cursor(block);
+    let mut last_match = None;
+    loop {
+        let token = cursor.byte()?;
+        let literals = extended_length(&mut cursor, token >> 4)?;
+        cursor.take(literals)?;
+        if cursor.is_empty() {
+            return Ok(match last_match {
+                None => 0 < literals,
+                Some(len) => LAST_LITERALS <= literals && LAST_MATCH_DISTANCE <= len + literals,
+            });
+        }
+        // The offset of the match.
+        cursor.take(2)?;
+        last_match = Some(MIN_MATCH + extended_length(&mut cursor, token & 0xf)?);
+    }
+}
+
+/// Completes a length of which a token has the first four bits.
+fn extended_length(cursor: &mut Cursor<'_>, nibble: u8) -> Result<usize, Malformed> {
+    let mut length = usize::from(nibble);
+    let mut continues = nibble == 0xf;
+    while continues {
+        let byte = cursor.byte()?;
+        length += usize::from(byte);
+        continues = byte == u8::MAX;
+    }
+    Ok(length)
 }
 
 fn frame(cursor: &mut Cursor<'_>) -> Result<Frame, Malformed> {

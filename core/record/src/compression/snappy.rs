@@ -43,6 +43,20 @@ pub(super) fn decompress(compressed: &[u8], limit: usize) -> Result<Decompressed
     Ok(Decompressed::Complete(out))
 }
 
+/// Whether any framing has exactly the usual versions. kafka-python takes another for a raw block.
+pub(super) fn is_portable(compressed: &[u8]) -> bool {
+    if !compressed.starts_with(&MAGIC) {
+        return true;
+    }
+    let Some(blocks) = compressed.strip_prefix(&framing()[..]) else {
+        return false;
+    };
+    let mut cursor = Cursor(blocks);
+    // To a reader of a stream, an empty block can look like the end.
+    std::iter::from_fn(|| next_block(&mut cursor).ok())
+        .all(|block| decompress_len(block).is_ok_and(|len| 0 < len))
+}
+
 fn next_block<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], Malformed> {
     let len = cursor
         .take(4)?

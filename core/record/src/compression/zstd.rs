@@ -9,7 +9,7 @@ use std::io::{Error, ErrorKind};
 use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall;
 use zstd::zstd_safe::{
     CCtx, CParameter, DCtx, DParameter, ErrorCode, InBuffer, OutBuffer, compress_bound,
-    decompress_bound, get_error_name,
+    decompress_bound, find_frame_compressed_size, get_error_name,
 };
 
 use super::{Bounded, Decompressed};
@@ -60,6 +60,11 @@ pub(super) fn decompress(compressed: &[u8], limit: usize) -> Result<Decompressed
         out.len()
     );
     Ok(Decompressed::Complete(out))
+}
+
+/// Whether there is only one frame. Some clients read no more, or size their buffer by the first.
+pub(super) fn is_portable(compressed: &[u8]) -> bool {
+    find_frame_compressed_size(compressed) == Ok(compressed.len())
 }
 
 /// An upper bound on the decompressed size of these frames, based on their blocks.

@@ -100,7 +100,6 @@ fn consecutive_records_pass_validation() {
     for codec in Compression::ALL {
         let built = batch(codec);
         let batch = Batch::parse(&built).expect("a batch");
-        assert_eq!(batch.check_shallow(), Ok(()));
         let survey = batch.survey(1 << 20).expect("well formed");
         assert_eq!(survey.first_without_key, Some(1));
         assert_eq!(
@@ -140,7 +139,7 @@ fn empty_batch_keeps_its_offset_range() {
         0
     );
     assert!(
-        batch.check_shallow().is_err(),
+        batch.survey(1 << 20).map(drop).is_err(),
         "a producer may not send one"
     );
     assert!(!batch.header().has_producer_id());
@@ -180,5 +179,5 @@ fn control_record_types_are_distinguished() {
     let batch = Batch::parse(&built).expect("a batch");
     assert!(batch.header().is_control());
     assert_eq!(batch.header().records_count, 3);
-    assert_eq!(batch.check_shallow(), Ok(()));
+    assert_eq!(batch.survey(1 << 20).map(drop), Ok(()));
 }

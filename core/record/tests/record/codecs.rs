@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 use ottla_record::{
     Batch, Builder, BuilderSettings, Compression, HEADER_LEN, Header, Malformed, compress,
-    decompress,
+    decompress, is_portable,
 };
 
 use crate::samples::{batch, runs};
@@ -19,6 +19,7 @@ fn compressed_data_round_trips() {
         for (i, run) in runs().iter().enumerate() {
             for level in [None, Some(1), Some(9), Some(-1)] {
                 let packed = compress(codec, level, run);
+                assert!(run.is_empty() || is_portable(codec, &packed, run.len()));
                 assert_eq!(
                     decompress(codec, &packed, run.len()).as_ref(),
                     Ok(run),
@@ -27,6 +28,24 @@ fn compressed_data_round_trips() {
                 );
             }
         }
+    }
+}
+
+#[test]
+fn lz4_block_with_a_match_near_its_end_is_not_portable() {
+    let header = &compress(Compression::Lz4, None, b"a")[..7];
+    for (match_len, literals, is_regular) in [(7, 5, true), (6, 5, false), (18, 4, false)] {
+        // One literal, a match at the distance 1, and the last literals.
+        let start = [0x10 | (match_len - 4), b'a', 1, 0, literals << 4];
+        let block = [&start[..], &vec![b'a'; literals.into()]].concat();
+        let length = (block.len() as u32).to_le_bytes();
+        let frame = [header, &length, &block, &[0; 4]].concat();
+        let size = usize::from(1 + match_len + literals);
+        assert_eq!(
+            decompress(Compression::Lz4, &frame, 99),
+            Ok(vec![b'a'; size])
+        );
+        assert_eq!(is_portable(Compression::Lz4, &frame, size), is_regular);
     }
 }
 

@@ -21,14 +21,9 @@ fn question(bytes: &[u8]) {
         header.last_sequence(),
         batch.crc_is_right(),
     );
-    let shallow = batch.check_shallow();
     let survey = batch.survey(LIMIT);
     if let Ok(survey) = survey {
-        assert_eq!(shallow, Ok(()));
         assert!(survey.unpacked <= LIMIT.max(batch.payload().len()));
-    }
-    if header.compression() == Ok(Compression::None) {
-        assert_eq!(shallow, survey.map(drop));
     }
     let Ok(records) = batch.records(LIMIT) else {
         return;
@@ -193,7 +188,7 @@ fn wrong_counts_and_deltas_are_rejected() {
         bytes[..HEADER_LEN].copy_from_slice(&header.to_bytes());
         let batch = Batch::parse(&bytes).expect("the length is right");
         (
-            batch.check_shallow(),
+            batch.survey(LIMIT).map(drop),
             batch
                 .records(LIMIT)
                 .map(|records| records.iter().filter(Result::is_err).count()),
@@ -247,7 +242,10 @@ fn offset_deltas_out_of_order() {
     assert_eq!(bytes[delta_at], 2, "the second record's delta is 1");
     bytes[delta_at] = 4;
     assert_eq!(
-        Batch::parse(&bytes).expect("a batch").check_shallow(),
+        Batch::parse(&bytes)
+            .expect("a batch")
+            .survey(LIMIT)
+            .map(drop),
         Err(Malformed::Offsets)
     );
 }

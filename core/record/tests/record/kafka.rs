@@ -248,11 +248,9 @@ fn stored_batches_pass_validation_unless_compacted() {
         let survey = batch.survey(LIMIT);
         if place.contains("/compacted-") || place.contains("/__") {
             compacted += u32::from(survey.is_err());
-            assert_eq!(batch.check_shallow().is_ok(), survey.is_ok(), "{place}");
             return;
         }
         whole += 1;
-        assert_eq!(batch.check_shallow(), Ok(()), "{place}");
         let survey = survey.expect(place);
         assert_eq!(
             survey.max_timestamp,
@@ -278,8 +276,9 @@ fn batches_from_third_party_clients_decompress() {
     for bytes in exchanged() {
         let batch = Batch::parse(&bytes).expect("a batch");
         let codec = batch.header().compression().expect("a codec");
-        batch.check_shallow().expect("well formed");
-        batch.survey(LIMIT).expect("well formed within");
+        let survey = batch.survey(LIMIT).expect("well formed");
+        let is_portable = ottla_record::is_portable(codec, batch.payload(), survey.unpacked);
+        assert!(is_portable, "it is stored as it is");
         raw_snappy |= codec == Compression::Snappy && !batch.payload().starts_with(b"\x82SNAPPY");
         codecs.insert(codec);
         assert_eq!(

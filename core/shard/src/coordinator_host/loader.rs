@@ -5,7 +5,7 @@
 //! | state | event | next |
 //! |---|---|---|
 //! | Ready | its turn | Reading |
-//! | Reading | bytes from memory or from disk | Replaying |
+//! | Reading | verified batches | Replaying |
 //! | Reading | no records below the high watermark | AwaitingHighWatermark, or done at the log end |
 //! | AwaitingHighWatermark | the high watermark advances | Ready |
 //! | Reading | an unreadable or corrupt batch | Unreadable |
@@ -18,9 +18,7 @@
 //! yet, and a read of an earlier leader epoch is discarded. Only then is a gap in the offsets known
 //! to be the work of compaction.
 
-use ottla_machine::{
-    DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Level, Now, Offset, Part, sometimes,
-};
+use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset};
 
 use ottla_protocol::ErrorCode;
 
@@ -28,7 +26,6 @@ use super::CoordinatorHost;
 use crate::partition::FailedRepair;
 use crate::partition::coordinator::{CoordinatorStage, LoadState};
 use crate::partition::query::{PendingQuery, QueryKind, Requester};
-use crate::state::operations::OpKind;
 use crate::state::timers::ShardTimer;
 use crate::{Answer, Isolation, Read, ShardEffects, Source, limits};
 
@@ -105,56 +102,16 @@ impl CoordinatorHost<'_> {
         let log_end = self.partitions[slot]
             .replica()
             .map(|it| it.log().assigned());
-        // Only the leading run of bytes, or the leading file range, is used. The next read starts
-        // where that ends.
-        let parts = &read.records.0;
-        match parts.first() {
-            Some(Part::Bytes(_)) => {
-                let bytes = read.records.leading_bytes();
-                self.resume(slot, LoadState::Replaying(bytes));
+        if !read.records.is_empty() {
+            self.resume(slot, LoadState::Replaying(read.records.leading_bytes()));
+        } else if Some(read.high_watermark) == log_end {
+            // Compaction removed the last batches of the log.
+            if let Some(coordinator) = self.coordinator(slot) {
+                coordinator.runtime.skip(read.high_watermark);
             }
-            Some(&Part::File {
-                file,
-                position: at,
-                length: len,
-            }) => {
-                let read = DiskOp::Read { file, at, len };
-                let number = self.operations.disk(OpKind::CoordinatorRead, read, fx);
-                self.state.reads.insert(number, slot);
-                self.set_state(slot, LoadState::Reading(number));
-            }
-            None if Some(read.high_watermark) == log_end => {
-                // Compaction removed the last batches of the log.
-                if let Some(coordinator) = self.coordinator(slot) {
-                    coordinator.runtime.skip(read.high_watermark);
-                }
-                self.resume(slot, LoadState::Ready);
-            }
-            None => self.set_state(slot, LoadState::AwaitingHighWatermark),
-        }
-    }
-
-    /// Handles the result of reading a file range.
-    pub fn on_file_read(
-        &mut self,
-        now: Now,
-        number: u64,
-        result: Result<DiskOutput, Fault>,
-        fx: &mut ShardEffects,
-    ) {
-        let slot = self.state.reads.remove(&number);
-        let Some(slot) = slot.filter(|slot| self.expects_read(*slot, number)) else {
-            return;
-        };
-        match result {
-            Ok(DiskOutput::Read(bytes)) => self.resume(slot, LoadState::Replaying(bytes)),
-            // Compaction replaced the file.
-            Ok(_) | Err(Fault::Gone) => self.resume(slot, LoadState::Ready),
-            // The next read is verified first, which finds a lasting failure.
-            Err(Fault::Busy | Fault::Full | Fault::Broken) => {
-                sometimes!(fx, "a coordinator's loader backed off");
-                self.back_off(now, slot);
-            }
+            self.resume(slot, LoadState::Ready);
+        } else {
+            self.set_state(slot, LoadState::AwaitingHighWatermark);
         }
     }
 

@@ -47,8 +47,6 @@ use crate::{CallId, PartitionCall, ShardEffects, ShardReply, limits};
 pub(crate) struct Coordinators {
     /// Slots whose loader can make progress.
     loading: VecDeque<u32>,
-    /// The slot of each disk read in flight, by the read's number.
-    reads: BTreeMap<u64, u32>,
     /// Slots whose timer has expired.
     due: VecDeque<u32>,
     topic_deleted: bool,

@@ -324,7 +324,6 @@ impl Scrubber<'_> {
         pass.has_verified |= next.is_some();
         let partition = &mut self.partitions[pass.slot];
         partition.is_scrubbed |= has_finished;
-        partition.open_log_mut()?.distrust_written();
         found
     }
 

@@ -27,8 +27,6 @@ const RESERVE_DIVISOR: u64 = 64;
 pub(crate) struct DiskSpace {
     /// The requester of each operation. The checks of full disks have number 0 and no requester.
     queries: BTreeMap<u64, Claim>,
-    /// The operation of each log directory's stall probe.
-    probes: BTreeMap<usize, u64>,
 }
 
 impl DiskSpace {
@@ -76,14 +74,6 @@ impl DiskSpace {
         schedule(now, timers);
     }
 
-    /// Issues a query without a requester in each log directory that has none in flight.
-    pub fn probe(&mut self, dirs: &LogDirs, operations: &mut Operations, fx: &mut ShardEffects) {
-        for (at, dir) in dirs.iter().enumerate().filter(|(_, it)| !it.offline) {
-            let issue = || operations.disk(OpKind::DiskSpace(at), DiskOp::Space(dir.dir), fx);
-            self.probes.entry(at).or_insert_with(issue);
-        }
-    }
-
     pub fn on_query(
         &mut self,
         ticket: Ticket,
@@ -110,7 +100,6 @@ impl DiskSpace {
         tickets: &mut Tickets,
         fx: &mut ShardEffects,
     ) {
-        self.probes.retain(|_, it| *it != number);
         if let Some(claim) = self.queries.remove(&number) {
             let answer = match *result {
                 Ok(DiskOutput::Space { free, total }) => Answer::DiskSpace { free, total },

@@ -3,7 +3,6 @@
 
 pub(crate) mod checkpoints;
 pub(crate) mod disk_space;
-pub(crate) mod files_to_close;
 pub(crate) mod journals;
 pub(crate) mod log_dir;
 mod spare_space;

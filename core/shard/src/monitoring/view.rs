@@ -189,11 +189,6 @@ impl Shard {
         self.dirs.has_full()
     }
 
-    /// Whether files wait for a [`ShardCommand::ReadsSince`](crate::ShardCommand::ReadsSince).
-    pub fn holds_files(&self) -> bool {
-        self.files_to_close.len() > 0
-    }
-
     /// The log directory of one of the shard's disk operations in flight, if it is known.
     pub fn dir_of(&self, op: Op) -> Option<Dir> {
         let of_slot = |slot, generation| {

@@ -1,6 +1,7 @@
-//! A query in its original form. Only this is retained while it waits, never a partial response.
+//! A query in its original form. It retains verified batches while it waits, but never a partial
+//! response.
 
-use ottla_log::{Absent, Verification};
+use ottla_log::{Absent, Verification, Verified};
 use ottla_machine::{File, Offset, Ticket};
 use ottla_protocol::ErrorCode;
 
@@ -38,16 +39,8 @@ impl QueryKind {
     }
 }
 
-/// Complete batches in a file that were verified for a query.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct VerifiedRange {
-    pub file: File,
-    pub position: u64,
-    pub length: u64,
-}
-
 /// A query, and the waits that it has already been through.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PendingQuery {
     pub requester: Requester,
     pub kind: QueryKind,
@@ -62,7 +55,8 @@ pub(crate) struct PendingQuery {
     pub start: Option<Offset>,
     /// Whether a fetch returns no remote records, because they are being downloaded.
     pub skips_remote: bool,
-    pub verified: Option<VerifiedRange>,
+    /// The batches that were last read from a file for it.
+    pub verified: Option<Verified>,
 }
 
 impl PendingQuery {
@@ -86,10 +80,22 @@ impl PendingQuery {
         }
     }
 
-    /// Lowers a size limit to the verified range, because the log may have grown meanwhile.
+    /// Lowers a size limit to the verified batches. Corruption may follow them, or the log may have
+    /// grown meanwhile.
     pub fn limit(&self, max_bytes: usize) -> usize {
-        self.verified
-            .map_or(max_bytes, |it| max_bytes.min(it.length as usize))
+        (self.verified.as_ref()).map_or(max_bytes, |it| max_bytes.min(it.size()))
+    }
+
+    /// Lowers an end offset in the same way.
+    pub fn limit_end(&self, end: Offset) -> Offset {
+        (self.verified.as_ref()).map_or(end, |it| end.min(it.next_offset()))
+    }
+
+    /// Drops verified batches that the query cannot use, which counts as a wait for uncached data.
+    /// Returns `false` if it has waited too often.
+    pub fn discard_verified(&mut self) -> bool {
+        self.misses += u8::from(self.verified.take().is_some());
+        self.misses <= 2 * limits::CACHE_MISSES
     }
 
     /// Whether the query may not wait for uncached data again.

@@ -8,18 +8,17 @@
 //! for `read_committed`, the log end offset for followers and repairs). A read in a hole fails,
 //! except that a repair learns where the hole ends.
 //!
-//! A file range is verified first unless it is a recent write to the active segment. It is always
-//! verified for the broker's own readers and for followers that catch up, which would spread
-//! corruption.
+//! A response has bytes from the tail cache, or bytes that were read for it and verified. It never
+//! has a file range.
 
-use ottla_log::{Absent, BatchRange, Blocks, FileRanges, Found, LogPhase, RangeRead};
-use ottla_machine::{LeaderEpoch, NodeId, Offset, Part, Parts, plant};
+use ottla_log::{Absent, BatchRange, Blocks, Extent, Found, LogPhase, RangeRead};
+use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts, plant};
 use ottla_metadata::Image;
 use ottla_protocol::{ErrorCode, HoleQuery, TieredQuery};
 use ottla_record::HEADER_LEN;
 use ottla_replica::{Leader, Promise, Replica};
 
-use super::query::{PendingQuery, QueryBlocker, QueryKind, Requester};
+use super::query::{PendingQuery, QueryBlocker, QueryKind};
 use super::remote::RemoteLog;
 use super::{Partition, PartitionStage};
 use crate::log_dirs::log_dir::LogDir;
@@ -130,8 +129,7 @@ impl QueryEvaluator<'_> {
         let blocks = self.blocks;
         let max_bytes = pending.limit(read.max_bytes);
         let slice = log.read(blocks, read.from, end, max_bytes, read.at_least_one)?;
-        let always = slice.follows_gap || self.spreads_corruption(read, pending);
-        require_verified(replica, &slice.parts, (read.from, always), pending)?;
+        let verified = require_verified(replica, slice.extent.as_ref(), &slice.parts, pending)?;
         if slice.next >= end {
             reach_end(end)?;
         }
@@ -140,7 +138,7 @@ impl QueryEvaluator<'_> {
         }
         answer.next = slice.next;
         answer.has_more = slice.next < end;
-        (answer.records, answer.ranges) = (slice.parts, slice.ranges);
+        answer.records = verified.unwrap_or(slice.parts);
         Ok(Answer::Read(answer))
     }
 
@@ -158,20 +156,6 @@ impl QueryEvaluator<'_> {
             next: read.from,
             has_more: false,
             records: Parts::default(),
-            ranges: FileRanges::default(),
-        }
-    }
-
-    fn spreads_corruption(&self, read: &Read, pending: &PendingQuery) -> bool {
-        match read.isolation {
-            Isolation::Replica(follower) => {
-                let metadata = &self.partition.metadata;
-                !metadata.isr.contains(&follower.node) || metadata.leader == follower.node
-            }
-            _ => !matches!(
-                pending.requester,
-                Requester::Immediate(_) | Requester::Parked(_)
-            ),
         }
     }
 
@@ -342,15 +326,16 @@ impl QueryEvaluator<'_> {
                 Err(absent) => return Err(absent.into()),
             }
         }
-        let range = match self.offloaded().filter(|_| read.from < log.local_start()) {
+        let mut range = match self.offloaded().filter(|_| read.from < log.local_start()) {
             Some(remote) => remote.read_range(read, end)?,
             None => {
-                let max_bytes = pending.limit(read.max_bytes);
-                let read = RangeRead { max_bytes, ..read };
-                log.read_range(self.blocks, read, end, pending.is_last_try())?
+                let upto = pending.limit_end(end);
+                log.read_range(self.blocks, read, upto, pending.is_last_try())?
             }
         };
-        require_verified(replica, &range.records, (read.from, false), pending)?;
+        let extent = range.extent.take();
+        let verified = require_verified(replica, extent.as_ref(), &range.records, pending)?;
+        range.records = verified.unwrap_or(range.records);
         if end <= range.offsets.end {
             require_flush(replica, end, pending.end)?;
         }
@@ -507,34 +492,24 @@ fn validate_reader(
     }
 }
 
-/// Makes a query wait for the verification of the file range that it has read at an offset; see
-/// [`ottla_log::Log::verify_read`].
+/// The bytes of the file range that a read has returned, or `None` if the read has used no file.
+/// The query first waits for their verification.
 fn require_verified(
     replica: &Replica,
+    extent: Option<&Extent>,
     records: &Parts,
-    (from, always): (Offset, bool),
     pending: &PendingQuery,
-) -> Result<(), QueryBlocker> {
-    let [
-        Part::File {
-            file,
-            position,
-            length,
-        },
-    ] = records.0[..]
-    else {
-        return Ok(());
+) -> Result<Option<Parts>, QueryBlocker> {
+    let Some(extent) = extent else {
+        return Ok(None);
     };
-    let bytes = position..position + u64::from(length);
-    let is_verified = pending.verified.is_some_and(|it| {
-        (it.file, it.position) == (file, position) && bytes.end <= position + it.length
-    });
-    if is_verified {
-        return Ok(());
-    }
-    match replica.log().verify_read(file, bytes, from, always) {
-        Some(verifier) => Err(QueryBlocker::Unverified(file, Box::new(verifier))),
-        None => Ok(()),
+    let verified = pending.verified.as_ref();
+    match verified.and_then(|it| it.resolve(extent, records)) {
+        Some(bytes) => Ok(Some(bytes)),
+        None => {
+            let verification = replica.log().verify_read(extent);
+            Err(QueryBlocker::Unverified(extent.file, verification.into()))
+        }
     }
 }
 

@@ -19,7 +19,7 @@
 use std::ops::Range;
 
 use ottla_log::files::aside_name;
-use ottla_machine::{Emit, Level, Name, Now, Offset, Time, WallMs};
+use ottla_machine::{Emit, Level, Name, Now, Offset, WallMs};
 use ottla_replica::Replica;
 
 use super::Partition;
@@ -63,8 +63,6 @@ pub(crate) struct Truncation {
     pub target: TruncationTarget,
     /// The save of the checkpoints that must be durable first.
     pub save: Option<u64>,
-    /// The time at which the log released its files.
-    pub closed_at: Time,
     /// Whether the files may have been changed.
     pub started: bool,
     /// If the removed records may be committed: the time that names the directory for them.
@@ -82,7 +80,6 @@ impl Partition {
         self.truncation = Some(Truncation {
             target,
             save: None,
-            closed_at: Time::NEVER,
             started: false,
             set_aside_at: sets_aside.then_some(now.wall),
         });

@@ -1,12 +1,9 @@
-//! Reads the contents of selected records for dead letters. Clients get batches as file
-//! ranges, but these records are produced again, so they are read into memory and decoded.
+//! Reads the contents of selected records for dead letters, which are produced again.
 //!
 //! | stage | event | next |
 //! |---|---|---|
-//! | (requested) | | the log locates the first batch |
-//! | locating | bytes from memory | decoding, in a job |
-//! | locating | a file range | reading |
-//! | reading | the bytes | decoding, in a job |
+//! | (requested) | | reading |
+//! | reading | the batches | decoding, in a job |
 //! | any | the job's product, or an error | (done) |
 //!
 //! Every [`crate::ShardCommand::Extract`] gets exactly one [`ShardReply::Extracted`].
@@ -15,7 +12,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_log::{Extracted, LogJob, Selection};
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, LeaderEpoch, Offset, Part};
+use ottla_machine::{Emit, LeaderEpoch, Offset};
 use ottla_protocol::ErrorCode;
 
 use crate::partition::Partition;
@@ -75,31 +72,10 @@ impl Extractions {
             Answer::Refused(refused) => return self.fail(number, refused.error, fx),
             other => unreachable!("a read returns records or an error, not {other:?}"),
         };
-        match records.0.first() {
-            Some(Part::Bytes(_)) => self.decode(number, records.leading_bytes(), fx),
-            Some(&Part::File {
-                file,
-                position: at,
-                length: len,
-            }) => {
-                let op = OpKind::Extraction.owner().op(number);
-                fx.disk(op, DiskOp::Read { file, at, len });
-            }
+        match records.is_empty() {
             // A new leader's high watermark has not reached the records yet.
-            None => self.fail(number, ErrorCode::OffsetNotAvailable, fx),
-        }
-    }
-
-    /// Handles the result of reading a file range.
-    pub fn on_file_read(
-        &mut self,
-        number: u64,
-        result: Result<DiskOutput, Fault>,
-        fx: &mut ShardEffects,
-    ) {
-        match result {
-            Ok(DiskOutput::Read(bytes)) => self.decode(number, bytes, fx),
-            _ => self.fail(number, ErrorCode::KafkaStorageError, fx),
+            true => self.fail(number, ErrorCode::OffsetNotAvailable, fx),
+            false => self.decode(number, records.leading_bytes(), fx),
         }
     }
 

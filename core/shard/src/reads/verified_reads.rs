@@ -1,17 +1,17 @@
-//! Verifies a file range before a query returns it, because no other code sees the bytes of such a
-//! range. `partition::read` decides which ranges need this.
+//! Reads and verifies the batches that a query needs from a file. The query is then executed again,
+//! and returns those bytes.
 //!
 //! | a verification | event | next |
 //! |---|---|---|
 //! | waiting | fewer than [`limits::VERIFIED_READS`] run in its log directory | reading |
-//! | reading | a chunk | verifying, in a job |
+//! | reading | a chunk | verifying, in a job unless it is small |
 //! | reading, verifying | the range is incomplete and no corruption is found | reading |
 //! | reading, verifying | otherwise | (the query is executed again) |
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_log::{LogJob, Verification};
-use ottla_machine::{DiskOp, DiskOutput, Fault, File};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Spend};
 
 use crate::partition::Partitions;
 use crate::partition::query::PendingQuery;
@@ -25,7 +25,6 @@ pub(crate) struct UnverifiedRead {
     pub dir: usize,
     pub query: PendingQuery,
     pub file: File,
-    pub position: u64,
 }
 
 /// A query and its verification, which is missing if the log has closed the file.
@@ -41,9 +40,13 @@ pub(crate) struct VerifiedReads {
 }
 
 impl VerifiedReads {
-    pub fn add(&mut self, read: UnverifiedRead, verification: Box<Verification>) {
+    /// Queues a read. Producers wait for an `urgent` one, so it passes the others.
+    pub fn add(&mut self, read: UnverifiedRead, verification: Box<Verification>, urgent: bool) {
         let waiting = self.waiting.entry(read.dir).or_default();
-        waiting.push_back((read, verification));
+        match urgent {
+            true => waiting.push_front((read, verification)),
+            false => waiting.push_back((read, verification)),
+        }
     }
 
     /// Starts reads in a log directory until a verification ends or no more may start.
@@ -86,6 +89,13 @@ impl VerifiedReads {
         let (read, verification) = running.expect("an operation completes once");
         let mut verification = verification.expect("no job owns the verification during a read");
         match result {
+            Ok(DiskOutput::Read(bytes))
+                if bytes.len() < limits::VERIFY_JOB_BYTES.of(fx.switch()) =>
+            {
+                fx.spend(Spend::Bytes, bytes.len());
+                verification.on_read(&bytes);
+                self.resume(read, verification);
+            }
             Ok(DiskOutput::Read(bytes)) => {
                 let op = OpKind::VerifiedRead(read.dir).owner().op(number);
                 fx.work(op, LogJob::Verify(verification, bytes));

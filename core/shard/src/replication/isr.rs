@@ -241,7 +241,7 @@ impl IsrTracker {
         {
             match self.quota.exceeded_until(now.mono) {
                 Some(_) => {
-                    (answer.records, answer.ranges) = Default::default();
+                    answer.records = Default::default();
                     (answer.next, answer.available) = (read.from, 0);
                 }
                 None => self.quota.record(now.mono, answer.records.len()),

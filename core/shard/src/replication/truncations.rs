@@ -1,10 +1,9 @@
 //! The logs that are closed for truncation (`partition::truncation`). Each waits until its lowered
-//! checkpoints are durable and no pending response uses its files.
+//! checkpoints are durable.
 
 use ottla_log::LogPhase;
-use ottla_machine::{Inspect, Now};
+use ottla_machine::Inspect;
 
-use crate::log_dirs::files_to_close::FilesToClose;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Partitions};
@@ -18,13 +17,7 @@ pub(crate) struct Truncations {
 
 impl Truncations {
     /// Lowers the checkpointed offsets of a log that has closed for truncation.
-    pub fn on_closed(
-        &mut self,
-        now: Now,
-        slot: u32,
-        partition: &mut Partition,
-        dirs: &mut LogDirs,
-    ) {
+    pub fn on_closed(&mut self, slot: u32, partition: &mut Partition, dirs: &mut LogDirs) {
         let (key, checkpoints) = (partition.key(), &mut dirs[partition.dir].checkpoints);
         let was_closed = "the log was closed for truncation";
         let target = partition.truncation.expect(was_closed).target;
@@ -45,7 +38,6 @@ impl Truncations {
         checkpoints.put(&key, old.recovery_point.min(end), lowered);
         let truncation = partition.truncation.as_mut().expect(was_closed);
         truncation.save = checkpoints.next_save();
-        truncation.closed_at = now.mono;
         if truncation.save.is_some() {
             dirs.request_checkpoint();
         }
@@ -82,7 +74,6 @@ impl Truncations {
         &mut self,
         partitions: &Partitions,
         dirs: &LogDirs,
-        files: &FilesToClose,
         repairing: Option<u32>,
     ) -> Vec<u32> {
         let mut ready = Vec::new();
@@ -92,11 +83,9 @@ impl Truncations {
                 .filter(|it| it.phase() == Some(LogPhase::Closed));
             // The topic may have been deleted, and a slot may be listed twice.
             if let Some(partition) = partition.filter(|_| !ready.contains(&slot))
-                && let Some(truncation) = partition.truncation
+                && partition.truncation.is_some()
             {
-                let is_used =
-                    repairing == Some(slot) || files.has_released_by(truncation.closed_at);
-                match is_saved(partition, dirs) && !is_used {
+                match is_saved(partition, dirs) && repairing != Some(slot) {
                     true => ready.push(slot),
                     false => self.waiting.push(slot),
                 }

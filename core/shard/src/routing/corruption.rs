@@ -8,11 +8,11 @@ use ottla_protocol::ErrorCode;
 use crate::integrity::repair::RepairAction;
 use crate::integrity::scrubber::ScrubResult;
 use crate::partition::FailedRepair;
-use crate::partition::query::{PendingQuery, QueryBlocker, VerifiedRange};
+use crate::partition::query::{PendingQuery, QueryBlocker, QueryKind};
 use crate::partition::truncation::TruncationTarget;
 use crate::reads::verified_reads::{UnverifiedRead, VerifiedRead};
 use crate::state::operations::OpKind;
-use crate::{RepairResponse, Shard, ShardEffects};
+use crate::{Answer, Isolation, RepairResponse, Shard, ShardEffects};
 
 impl Shard {
     /// Has the segment with this file verified, because a read of it has failed.
@@ -41,15 +41,22 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         query.park(&mut self.tickets);
-        let dir = self.partitions[slot].dir;
+        if !query.discard_verified() {
+            let answer = Answer::error(ErrorCode::KafkaStorageError, None);
+            return self.respond(query.requester, answer, fx);
+        }
+        let partition = &self.partitions[slot];
+        let is_in_sync = matches!(query.kind, QueryKind::Read(read)
+            if matches!(read.isolation, Isolation::Replica(by)
+                if partition.metadata.isr.contains(&by.node)));
+        let dir = partition.dir;
         let read = UnverifiedRead {
             slot,
             dir,
             query,
             file,
-            position: verification.verifier.intact_to(),
         };
-        self.verified_reads.add(read, verification);
+        self.verified_reads.add(read, verification, is_in_sync);
         self.advance_verified_reads(now, dir, fx);
     }
 
@@ -90,13 +97,15 @@ impl Shard {
             return self.execute(now, query, fx);
         };
         sometimes!(fx, "a file range was verified before it was returned");
-        let position = read.position;
-        let length = verification.verifier.intact_to() - position;
-        if let Some(why) = verification.verifier.corruption() {
+        let position = verification.verifier.intact_to();
+        let corruption = verification.verifier.corruption();
+        let verified = verification.into_verified();
+        if let Some(why) = corruption {
+            sometimes!(fx, "a read met corruption before the scrubber");
             let log = self.partitions[read.slot].open_log();
             let base = log.and_then(|it| it.segment_of(read.file));
             let base = base.expect("the log still has the file");
-            if length == 0 {
+            if verified.size() == 0 {
                 let why = format!(
                     "{:020}.log is corrupt at position {position}: {why}",
                     base.0
@@ -111,11 +120,7 @@ impl Shard {
             }
             self.suspect(read.slot, base);
         }
-        query.verified = Some(VerifiedRange {
-            file: read.file,
-            position,
-            length,
-        });
+        query.verified = Some(verified);
         self.execute(now, query, fx);
     }
 

@@ -13,11 +13,6 @@ use crate::partition::Partition;
 use crate::{IsrProposal, Shard, ShardEffects, UnreachableLeader, limits};
 
 impl Shard {
-    /// Queues an operation behind the driver's own reads, so that the owner notices if they hang.
-    pub fn probe_dirs(&mut self, fx: &mut ShardEffects) {
-        self.disk_space.probe(&self.dirs, &mut self.operations, fx);
-    }
-
     /// Whether this node leads a partition that another node could take over.
     pub fn leads_replicated_partition(&self) -> bool {
         self.isr.has_partitions()

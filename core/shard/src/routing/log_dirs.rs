@@ -1,13 +1,14 @@
 //! Routes the events of the log directories: startup, checkpoints, relocation, disk failures and
 //! shutdown.
 
-use ottla_machine::{DiskOutput, Emit, Fault, Now, Spend, Time, sometimes};
+use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Now, Spend, sometimes};
 
 use crate::log_dirs::log_dir::FoundDirectory;
 use crate::maintenance::checkpointer::SaveOutcome;
 use crate::maintenance::relocation::RelocationAction;
 use crate::partition::Wait;
 use crate::reads::block_reads::BlockReads;
+use crate::state::operations::OpKind;
 use crate::tiered::Tiering;
 use crate::{Shard, ShardEffects, ShardReply, ShardStage, Start, limits};
 
@@ -196,9 +197,14 @@ impl Shard {
         self.relocator().discard_abandoned(now, fx);
     }
 
-    /// Closes the released files that no read since `oldest` can refer to.
-    pub(crate) fn close_files(&mut self, oldest: Time, fx: &mut ShardEffects) {
-        self.files_to_close.close(oldest, &mut self.operations, fx);
+    /// Closes the files that logs have released. A truncation may be waiting for that.
+    pub(crate) fn close_files(&mut self, fx: &mut ShardEffects) {
+        if self.files_to_close.is_empty() {
+            return;
+        }
+        for file in std::mem::take(&mut self.files_to_close) {
+            self.operations.disk(OpKind::Close, DiskOp::Close(file), fx);
+        }
         self.reopen_truncated();
     }
 
@@ -222,7 +228,7 @@ impl Shard {
             self.stop_log(now, slot, fx);
         }
         if let Some(clean) = self.shutdown.try_finish(&self.partitions, &mut self.dirs) {
-            self.close_files(Time::NEVER, fx);
+            self.close_files(fx);
             self.stage = ShardStage::Stopped;
             self.timers.clear();
             self.partitions.clear_dirty();

@@ -99,7 +99,7 @@ impl Shard {
                     self.opener
                         .on_renamed(slot, name, &mut self.partitions, &mut self.dirs);
                 }
-                LogEvent::FileToClose(file) => self.files_to_close.add(now.mono, file),
+                LogEvent::FileToClose(file) => self.files_to_close.push(file),
                 LogEvent::Corrupt(why) => self.on_log_corrupt(now, slot, &why, fx),
                 LogEvent::Offline(_, why) => self.on_log_offline(now, slot, why, fx),
                 LogEvent::Closed => self.on_closed(now, slot, fx),
@@ -365,8 +365,7 @@ impl Shard {
             self.shutdown.on_log_closed(slot);
             self.free(slot);
         } else if running && partition.truncation.is_some() {
-            self.truncations
-                .on_closed(now, slot, partition, &mut self.dirs);
+            self.truncations.on_closed(slot, partition, &mut self.dirs);
             self.reopen_truncated();
         } else if running && partition.relocating {
             self.resign_closed(slot, fx);

@@ -162,8 +162,12 @@ impl Shard {
 
     /// Reopens the logs that are ready for their truncation.
     pub(crate) fn reopen_truncated(&mut self) {
-        let (files, repairing) = (&self.files_to_close, self.repairs.busy_slot());
-        for slot in (self.truncations).take_ready(&self.partitions, &self.dirs, files, repairing) {
+        if !self.files_to_close.is_empty() {
+            // A log closes its files first. That calls this again, at the end of the turn.
+            return;
+        }
+        let repairing = self.repairs.busy_slot();
+        for slot in (self.truncations).take_ready(&self.partitions, &self.dirs, repairing) {
             self.opener.reopen(slot, &mut self.partitions);
         }
     }

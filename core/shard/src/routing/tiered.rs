@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use ottla_log::remote::RemoteProduct;
-use ottla_machine::{DiskOutput, Emit, Fault, Now, Offset, Op, Spend, StoreResult, sometimes};
+use ottla_machine::{Emit, Now, Offset, Op, Spend, StoreResult, sometimes};
 use ottla_protocol::ErrorCode;
 
 use crate::partition::Wait;
@@ -165,22 +165,6 @@ impl Shard {
                 self.wake_remote_readers(now, slot, fx);
             }
         }
-    }
-
-    /// Handles a read of a local segment for an upload.
-    pub(crate) fn on_upload_read(
-        &mut self,
-        number: u64,
-        result: Result<DiskOutput, Fault>,
-        fx: &mut ShardEffects,
-    ) {
-        let result = match result {
-            Ok(DiskOutput::Read(batches)) => Ok(batches),
-            Ok(other) => unreachable!("a read returns bytes, not {other:?}"),
-            Err(fault) => Err(fault.to_string()),
-        };
-        self.tiering_mut()
-            .on_done(number, Completion::Read(result), fx);
     }
 
     /// Handles a query that needs remote data. A fetch gets an empty result and its watch fires

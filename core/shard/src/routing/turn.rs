@@ -71,6 +71,7 @@ impl Shard {
             self.startup_report.log_once(fx);
         }
         self.tail_budget.trim(&mut self.partitions);
+        self.close_files(fx);
     }
 
     /// Whether another settle has work to do immediately.
@@ -94,6 +95,7 @@ impl Shard {
         };
         self.partitions.has_dirty()
             || of_stage
+            || !self.files_to_close.is_empty()
             || self.isr.has_work()
             || self.checkpointer.has_work(&self.partitions, &self.dirs)
     }

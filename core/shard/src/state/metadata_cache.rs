@@ -43,9 +43,7 @@ impl Default for MetadataCache {
         MetadataCache {
             node: NodeSettings {
                 id: NodeId(-1),
-                strict_validation: false,
                 validates_in_jobs: false,
-                verify_on_fetch: false,
                 producer_id_expiration_ms: 0,
                 has_store: false,
                 flush_on_ack: true,
@@ -65,9 +63,7 @@ impl MetadataCache {
         self.statics = settings::statics(&start.static_config);
         self.node = NodeSettings {
             id: start.node,
-            strict_validation: start.strict_validation,
             validates_in_jobs: self.statics.integer("num.io.threads") > 1,
-            verify_on_fetch: self.statics.is("log.verify.on.fetch"),
             producer_id_expiration_ms: start.producer_id_expiration_ms,
             has_store: self.statics.is("remote.log.storage.system.enable"),
             flush_on_ack: start.flush_on_ack,

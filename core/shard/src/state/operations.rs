@@ -26,8 +26,6 @@ pub(crate) enum OpKind {
     Close,
     /// A job of a compaction.
     Compaction,
-    /// A coordinator reads its log.
-    CoordinatorRead,
     /// Querying the disk space of a log directory.
     DiskSpace(usize),
     /// Moving a partition to another log directory.
@@ -62,7 +60,6 @@ impl OpKind {
             OpKind::Removal(dir) => (5, dir),
             OpKind::Close => (6, 0),
             OpKind::Compaction => (7, 0),
-            OpKind::CoordinatorRead => (8, 0),
             OpKind::DiskSpace(dir) => (9, dir),
             OpKind::Relocation => (10, 0),
             OpKind::SetAside => (11, 0),
@@ -93,7 +90,6 @@ impl OpKind {
             5 => OpKind::Removal(dir),
             6 => OpKind::Close,
             7 => OpKind::Compaction,
-            8 => OpKind::CoordinatorRead,
             9 => OpKind::DiskSpace(dir),
             10 => OpKind::Relocation,
             11 => OpKind::SetAside,
@@ -207,7 +203,6 @@ mod tests {
             OpKind::Removal(2),
             OpKind::Close,
             OpKind::Compaction,
-            OpKind::CoordinatorRead,
             OpKind::DiskSpace(4),
             OpKind::Relocation,
             OpKind::SetAside,

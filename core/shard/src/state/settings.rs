@@ -31,11 +31,8 @@ pub(crate) fn has_coordinator(topic: &str) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeSettings {
     pub id: NodeId,
-    pub strict_validation: bool,
     /// Whether `num.io.threads` is above 1. Otherwise there is no spare CPU for jobs.
     pub validates_in_jobs: bool,
-    /// `log.verify.on.fetch`.
-    pub verify_on_fetch: bool,
     pub producer_id_expiration_ms: i64,
     /// `remote.log.storage.system.enable`.
     pub has_store: bool,
@@ -149,9 +146,7 @@ impl TopicSettings {
             timestamp_before_max_ms: topic.timestamp_before_max_ms,
             timestamp_after_max_ms: topic.timestamp_after_max_ms,
             compression: compression(&topic),
-            strict_validation: node.strict_validation,
             validates_in_jobs: node.validates_in_jobs,
-            verify_on_fetch: node.verify_on_fetch,
             producer_id_expiration_ms: node.producer_id_expiration_ms,
             one_epoch_per_run: false,
             owner_checks_end: false,

@@ -29,9 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_log::Log;
-use ottla_machine::{
-    DiskOp, Emit, Inspect, Now, Offset, Part, Rng, StoreResult, Time, Timers, plant,
-};
+use ottla_machine::{Inspect, Now, Offset, Rng, StoreResult, Time, Timers, plant};
 use ottla_metadata::Image;
 use ottla_metadata::config::{STORE_ID, StaticConfig, StoreId};
 use ottla_protocol::Uuid;
@@ -39,7 +37,6 @@ use ottla_protocol::Uuid;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::remote::{CacheSettings, Finished, Miss, RemoteCache, RemoteLog};
 use crate::partition::{Partition, Partitions};
-use crate::state::operations::OpKind;
 use crate::state::throttle::Throttle;
 use crate::{Answer, PartitionId, ShardEffects, Start, limits, report_pool};
 use identity::{Check, Identity};
@@ -384,24 +381,13 @@ impl Tiering {
         self.visit_now(id);
     }
 
-    /// Handles the log's response to a read of a tier or its upload. A file range is read
-    /// immediately, because the file may be closed after this turn.
+    /// Handles the log's response to a read of a tier or its upload.
     pub fn on_log_read(&mut self, number: u64, answer: Answer, fx: &mut ShardEffects) {
         let result = match answer {
-            Answer::Read(read) => match read.records.0.first() {
-                Some(&Part::File {
-                    file,
-                    position: at,
-                    length: len,
-                }) => {
-                    return fx.disk(
-                        OpKind::Tiering.owner().op(number),
-                        DiskOp::Read { file, at, len },
-                    );
-                }
-                Some(Part::Bytes(_)) => Ok(read.records.leading_bytes()),
-                None => Err("the records are not committed yet".to_owned()),
-            },
+            Answer::Read(read) if read.records.is_empty() => {
+                Err("the records are not committed yet".to_owned())
+            }
+            Answer::Read(read) => Ok(read.records.leading_bytes()),
             Answer::Refused(it) => Err(it
                 .message
                 .unwrap_or_else(|| format!("reading the log failed with {:?}", it.error))),

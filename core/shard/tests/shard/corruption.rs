@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_machine::{Machine, Offset, Part};
+use ottla_machine::{LeaderEpoch, Machine, Offset};
 use ottla_media::Media;
 use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
-use ottla_shard::{IsrOutcome, Query, RepairResponse, ShardCommand};
+use ottla_shard::{Answer, IsrOutcome, Query, RangeRead, RepairResponse, ShardCommand};
 
 use crate::cluster::Cluster;
 use crate::comparisons::show_open_log;
 use crate::health::Shown;
 use crate::replication::replicating;
-use crate::world::{Setting, World, read_at};
+use crate::world::{Setting, World, read_at, watching};
 
 /// Three segments start at the offsets 0, 10 and 20. Each batch has one record.
 const RECORDS: i64 = 25;
@@ -28,13 +28,22 @@ fn path(offset: i64) -> String {
 
 /// A leader that is alone in the ISR. The topic `other` has only this replica.
 fn world(replicas: &[i32], seed: u64) -> World {
+    world_with(replicas, Setting::seed(seed))
+}
+
+/// The same, but every read goes to a file.
+fn uncached_world(replicas: &[i32]) -> World {
+    world_with(replicas, Setting::uncached())
+}
+
+fn world_with(replicas: &[i32], setting: Setting) -> World {
     let mut cluster = Cluster::new();
     cluster.broker(2, "a");
     cluster.broker(3, "a");
     cluster.topic_on("t", 1, 1, replicas, &[1]);
     cluster.topic("other", 2, 1);
     cluster.config("t", "segment.bytes", "1048576");
-    let mut world = World::over(Media::new(1 << 30), cluster, Setting::seed(seed)).up();
+    let mut world = World::over(Media::new(1 << 30), cluster, setting).up();
     // Skips the checks of each acknowledgement, which copy the disk.
     world.every = 2;
     for offset in 0..RECORDS {
@@ -130,8 +139,6 @@ impl World {
 
     /// The offset at which a consumer that starts at `from` gets an error, or the end offset.
     fn consume(&mut self, mut from: i64) -> i64 {
-        // A repair must not close the file of a response.
-        self.reads_since = self.now.mono;
         while let (true, Ok(answer)) = (from < RECORDS, self.answer_read(read_at(1, 0, from))) {
             for batch in Batches::new(&self.bytes(&answer.records)) {
                 let batch = batch.expect("a complete batch");
@@ -141,7 +148,6 @@ impl World {
                 from += 1;
             }
         }
-        self.reads_since = ottla_machine::Time::NEVER;
         from
     }
 
@@ -220,19 +226,64 @@ fn clean_start_does_not_trust_the_part_of_the_active_segment_that_it_skips() {
 }
 
 #[test]
-fn verify_on_fetch_finds_corruption_between_two_passes_of_the_scrubber() {
+fn recent_records_come_from_memory_however_large() {
     let mut world = world(&[1], 1);
-    assert!(world.stop());
-    let (media, cluster) = world.killed();
-    let mut setting = Setting::clean(1);
-    setting
-        .broker
-        .insert("log.verify.on.fetch".into(), "true".into());
-    let mut world = World::over(media, cluster, setting).up();
-    world.serve_repairs(15, &[]);
-    assert!(RECORDS * VALUE_BYTES as i64 <= world.metric("ottla_scrubbed_bytes_total"));
-    world.flip(14, 5_000);
-    assert_eq!(world.consume(0), 14);
+    world.flip(23, 5_000);
+    world.make_unreadable(14, 50_000);
+    assert_eq!(world.consume(0), RECORDS);
+}
+
+#[test]
+fn read_finds_corruption_of_a_recent_record_and_has_it_repaired() {
+    for (kind, corrupt) in IN_ONE_BATCH {
+        for offset in [20, 23, 24] {
+            let mut world = uncached_world(&[1, 2]);
+            let intact = world.batches("t-0");
+            corrupt(&mut world, offset);
+            assert!(world.consume(20) <= offset, "{kind} at {offset}");
+            // The scrubber's first pass starts later.
+            world.serve_repairs(8, &[(2, &intact)]);
+            assert_eq!(world.consume(0), RECORDS, "{kind} at {offset}");
+        }
+    }
+}
+
+#[test]
+fn response_keeps_the_bytes_that_were_verified() {
+    let mut world = uncached_world(&[1]);
+    let intact = world.batches("t-0");
+    let answer = world.answer_read(read_at(1, 0, 24)).expect("intact");
+    world.flip(24, 5_000);
+    assert!(world.bytes(&answer.records) == intact[&24]);
+}
+
+#[test]
+fn share_group_skips_no_batch_that_looks_like_a_marker() {
+    const CONTROL_BIT: u8 = 1 << 5;
+    let mut world = uncached_world(&[1]);
+    let (file, at) = world.position_of(21, 22);
+    (world.disk.media.rot(file, at, at + 1, |_| CONTROL_BIT)).expect("a file");
+    let mut acquire = |from, to| {
+        let query = Query::Batches {
+            current_leader_epoch: LeaderEpoch::NONE,
+            read: RangeRead {
+                from: Offset(from),
+                to: Offset(to),
+                max_bytes: 1 << 20,
+                at_least_one: true,
+                skips_aborted: true,
+            },
+            min_bytes: 0,
+            watch: watching(read_at(1, 0, 0), 0).1,
+        };
+        match world.query(1, 0, query) {
+            Answer::Batches { range, .. } => Ok((range.offsets.end.0, range.skipped)),
+            Answer::Refused(refused) => Err(refused.error),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(acquire(21, 25), Err(ErrorCode::KafkaStorageError));
+    assert_eq!(acquire(20, 25), Ok((21, Vec::new())));
 }
 
 #[test]
@@ -389,25 +440,6 @@ fn compacted_replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_e
     assert_eq!(strays(&world).len(), 2);
     world.pass(100_000);
     assert_eq!(strays(&world), [foreign]);
-}
-
-#[test]
-fn failed_send_has_its_segment_verified() {
-    let mut world = world(&[1], 1);
-    world.make_unreadable(14, 50_000);
-    let answer = world.answer_read(read_at(1, 0, 10)).expect("a file range");
-    let [Part::File { file, .. }] = answer.records.0[..] else {
-        panic!("{answer:?}");
-    };
-    world.ask(ShardCommand::Unreadable(file));
-    world.run();
-    world.pass(1);
-    assert!(
-        world
-            .corruption
-            .contains("offsets 14 to 14: the disk cannot read it")
-    );
-    assert_eq!(world.consume(10), 14);
 }
 
 #[test]

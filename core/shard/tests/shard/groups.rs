@@ -347,9 +347,8 @@ fn coordinator_waits_for_the_repair_of_a_corrupt_commit() {
     cluster.broker(2, "a");
     cluster.topic("t", 1, 4);
     cluster.topic_on("__consumer_offsets", OFFSETS, 1, &[1, 2], &[1]);
-    let mut world = World::over(Media::new(1 << 30), cluster, Setting::default()).up();
+    let mut world = World::over(Media::new(1 << 30), cluster, Setting::uncached()).up();
     for offset in [5, 6] {
-        // A large batch is not cached in memory.
         world.commit_with("g", &[0, 1, 2, 3], offset, &"m".repeat(3_000));
         world.run();
     }

@@ -1,7 +1,7 @@
 //! The lifecycle of a replica: deletion, recreation, orphan directories, config changes and
 //! retention.
 
-use ottla_machine::{Fault, Level, Part};
+use ottla_machine::{Fault, Level};
 use ottla_media::Media;
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_shard::{Answer, limits};
@@ -521,45 +521,6 @@ fn missing_directory_with_checkpointed_records_becomes_a_hole() {
         let (media, cluster) = world.killed();
         let mut world = World::over(media, cluster, Setting::clean(1)).up();
         assert_eq!(world.all(2, 0), [(0, "anew".to_owned())]);
-    }
-}
-
-/// A multi-partition fetch holds file ranges while it waits for its other partitions.
-#[test]
-fn deleted_file_stays_open_for_pending_reads() {
-    for deleted in [false, true] {
-        let mut world = World::new(Setting::default());
-        world.cluster.topic("t", 1, 1);
-        world.cluster.config("t", "retention.ms", "1000");
-        let mut world = world.up();
-        let large = "large ".repeat(2_000);
-        world.produce(1, 0, -1, &large);
-        world.run();
-        assert!(world.stop());
-        let (media, cluster) = world.killed();
-        let mut world = World::over(media, cluster, Setting::clean(1)).up();
-        world.reads_since = world.now.mono;
-        let read = world.answer_read(read_at(1, 0, 0)).expect("it is there");
-        let whole = world.bytes(&read.records);
-        let is_range = |part: &Part| matches!(part, Part::File { .. });
-        assert!(read.records.0.iter().any(is_range));
-        world.pass(10);
-        if deleted {
-            world.cluster.remove(1);
-            world.follow();
-            world.run();
-        } else {
-            world.pass(300_000);
-            world.pass(300_000);
-            assert_eq!(world.all(1, 0), []);
-        }
-        assert!(world.shard.holds_files());
-        assert_eq!(world.bytes(&read.records), whole);
-        world.pass(1);
-        world.reads_since = world.now.mono;
-        world.run();
-        assert!(!world.shard.holds_files());
-        assert!(world.stop());
     }
 }
 

@@ -83,11 +83,7 @@ fn appends_of_one_turn_share_one_write_and_one_sync() {
 #[test]
 fn validation_job_delays_later_batches() {
     for seed in 1..20 {
-        let setting = Setting {
-            strict: true,
-            ..Setting::seed(seed)
-        };
-        let mut world = one_topic(setting);
+        let mut world = one_topic(Setting::seed(seed));
         let now = world.now.wall.0;
         let mut tickets = Vec::new();
         for n in 0..20 {

@@ -178,11 +178,7 @@ fn move_to_an_invalid_log_directory_is_rejected() {
 
 #[test]
 fn batch_is_appended_if_its_log_moves_during_validation() {
-    let setting = Setting {
-        strict: true,
-        ..setting(2)
-    };
-    let mut world = World::over(Media::new(1 << 30), cluster(), setting).up();
+    let mut world = World::over(Media::new(1 << 30), cluster(), setting(2)).up();
     world.produce(1, 0, -1, "before");
     world.run();
     world.holds_jobs = true;

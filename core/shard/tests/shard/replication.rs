@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Level, NodeId, Offset, Part};
+use ottla_machine::{LeaderEpoch, Level, NodeId, Offset};
 use ottla_protocol::ErrorCode;
 use ottla_record::{BuilderSettings, Compression};
 use ottla_shard::{Answer, Fetched, Follower, Isolation, Query, Read, ShardCommand, Source};
@@ -466,36 +466,6 @@ fn topic_deleted_during_truncation_leaves_no_directory() {
         let is_left = left.iter().any(|name| name.starts_with("t-"));
         assert!(!is_left, "{turns} turns: {left:?}");
     }
-}
-
-/// A multi-partition fetch holds data from when this node led, while it waits for its other
-/// partitions.
-#[test]
-fn truncation_waits_for_pending_reads() {
-    let mut world = World::new(Setting::clean(12));
-    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
-    let mut world = world.up();
-    world.produce(1, 0, 1, &"never acknowledged ".repeat(1_000));
-    world.run();
-    assert!(world.stop());
-    let (media, cluster) = world.killed();
-    let mut world = World::over(media, cluster, Setting::clean(12)).up();
-    world.reads_since = world.now.mono;
-    let read = world.answer_read(replicating(2, 0)).expect("it leads");
-    let is_range = |part: &Part| matches!(part, Part::File { .. });
-    assert!(read.records.0.iter().any(is_range));
-    let whole = world.bytes(&read.records);
-    world.cluster.elect(1, 0, 2);
-    world.follow();
-    world.pass(1);
-    give(&mut world, 1, |it| {
-        it.diverging = Some((LeaderEpoch(0), Offset(0)))
-    });
-    world.pass(60_000);
-    assert_eq!(world.bytes(&read.records), whole);
-    world.reads_since = world.now.mono;
-    world.run();
-    give(&mut world, 0, |it| it.records = led(0, 1, &["another"]));
 }
 
 #[test]

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ottla_log::LogJob;
 use ottla_log::checkpoint::parse_offsets;
 use ottla_machine::{
     Dir, DiskOp, DiskOutput, Effect, Effects, Event, Fault, File, Job, LeaderEpoch, Level, Machine,
-    Now, Offset, Op, Output, Part, Parts, Rng, Ticket, Time, WallMs, limits,
+    Now, Offset, Op, Output, Parts, Rng, Ticket, Time, WallMs, limits,
 };
 use ottla_media::{Covered, Fate, Media, Node};
 use ottla_metadata::METADATA_TOPIC;
@@ -31,7 +31,6 @@ use crate::disk::{Disk, ROOT, fates, file_of};
 pub struct Setting {
     pub clean: bool,
     pub flush_on_ack: bool,
-    pub strict: bool,
     /// Seeds above 1 randomize the order of operations and completions.
     pub seed: u64,
     pub broker: BTreeMap<String, String>,
@@ -52,7 +51,6 @@ impl Default for Setting {
         Setting {
             clean: false,
             flush_on_ack: true,
-            strict: false,
             seed: 1,
             broker: BTreeMap::new(),
             second: false,
@@ -66,6 +64,14 @@ impl Setting {
     pub fn seed(seed: u64) -> Setting {
         Setting {
             seed,
+            ..Setting::default()
+        }
+    }
+
+    /// Every read goes to a file.
+    pub fn uncached() -> Setting {
+        Setting {
+            broker: [("log.tail.cache.bytes".into(), "0".into())].into(),
             ..Setting::default()
         }
     }
@@ -125,8 +131,6 @@ pub struct World {
     /// The directory assignments that the shard has reported.
     pub placed: Vec<(PartitionId, Uuid)>,
     pub stopped: Option<bool>,
-    /// The start time of the oldest read in a pending response.
-    pub reads_since: Time,
     /// The most partitions a settle has visited since this was set to 0.
     pub visited: u64,
     /// The interval of the invariant check in steps. It is above 1 only with very many replicas.
@@ -170,7 +174,6 @@ impl World {
             started: false,
             placed: Vec::new(),
             stopped: None,
-            reads_since: Time::NEVER,
             visited: 0,
             every: 1,
             steps: 0,
@@ -190,7 +193,6 @@ impl World {
             clean: world.setting.clean,
             flush_on_ack: world.setting.flush_on_ack,
             journal_bytes: 128 << 10,
-            strict_validation: world.setting.strict,
             checkpoint_interval_ms: 60_000,
             producer_id_expiration_ms: 86_400_000,
             retention_check_interval_ms: 300_000,
@@ -266,9 +268,6 @@ impl World {
         self.shard.settle(self.now, &mut self.fx);
         self.visited = self.visited.max(self.fx.spent().partitions);
         self.look();
-        if self.shard.holds_files() {
-            self.ask(ShardCommand::ReadsSince(self.reads_since));
-        }
         let effects: Vec<Effect<Shard>> = self.fx.drain().collect();
         for effect in effects {
             match effect {
@@ -607,20 +606,9 @@ impl World {
 
     /// The bytes of a read response.
     pub fn bytes(&self, parts: &Parts) -> Bytes {
-        let mut bytes = BytesMut::new();
-        for part in &parts.0 {
-            match part {
-                Part::Bytes(piece) => bytes.extend_from_slice(piece),
-                Part::File {
-                    file,
-                    position,
-                    length,
-                } => {
-                    bytes.extend_from_slice(&self.disk.range(*file, *position, *length as usize));
-                }
-            }
-        }
-        bytes.freeze()
+        let bytes = parts.leading_bytes();
+        assert_eq!(bytes.len(), parts.len(), "a response has no file range");
+        bytes
     }
 
     /// Shuts down, and returns whether the shutdown was clean.

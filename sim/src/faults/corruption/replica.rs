@@ -95,7 +95,7 @@ pub fn rot_batches(media: &mut Storage, dir: &str, stream: &mut Stream) -> Optio
     })
 }
 
-/// Makes a range of a running node's segment unreadable, below offset `committed`.
+/// Makes a range of a running node's segment unreadable, or flips a bit, below offset `committed`.
 pub fn corrupt_running(
     media: &mut Storage,
     dir: &str,
@@ -104,12 +104,20 @@ pub fn corrupt_running(
 ) -> Option<Corruption> {
     let paths = paths(media, dir, ".log");
     let path = (!paths.is_empty()).then(|| stream.pick(&paths))?;
-    let end = batch_ends(&on_disk::file(media, path)?, committed).pop()?;
+    let content = on_disk::file(media, path)?;
+    let end = batch_ends(&content, committed).pop()?;
     let at = stream.below(end);
     let len = stream.size(1, LONGEST_RANGE).min(end - at);
-    let flawed = add_flaws(media, path, at, (0..len).map(|_| None))?;
+    let (bytes, what) = match stream.coin() {
+        true => (vec![None; len as usize], format!("{len} unreadable bytes")),
+        false => {
+            let byte = content[at as usize] ^ 1 << stream.below(8);
+            (vec![Some(byte)], "a flipped bit".to_owned())
+        }
+    };
+    let flawed = add_flaws(media, path, at, bytes.into_iter())?;
     Some(Corruption {
-        what: format!("{path} has {len} unreadable bytes at {at}"),
+        what: format!("{path} has {what} at {at}"),
         is_unlisted: listed_bytes(media, dir, path) <= at,
         is_traceless: false,
         is_producer_state: false,

@@ -15,6 +15,7 @@ use ottla_protocol::ApiKey;
 use crate::environment::net::RpcEvent;
 use crate::history::{Request, Seen};
 use crate::oracle::requests::hang_ups::payload_bytes;
+use crate::oracle::requests::polls;
 use crate::oracle::{Oracle, Rest, Scene, Verdict, excuses, require};
 use crate::readers::observer::ReplicaState;
 use crate::script::{Aim, Fault, Hog, Nanos, SECOND};
@@ -25,8 +26,10 @@ const NAME: &str = "resource-bounds";
 const CHECK_EVERY: u64 = 100;
 /// The headers of a request, and the state of its partitions.
 const REQUEST_STATE: u64 = 32 << 10;
-/// A response, without file ranges: the cached batches of a fetch, and its partitions.
-const RESPONSE: u64 = 320 << 10;
+/// The records of a fetch while memory is scarce, unless its first batch is larger.
+const RESPONSE_RECORDS: u64 = 256 << 10;
+/// The rest of a response.
+const RESPONSE_STATE: u64 = 64 << 10;
 /// An aged node drops an unused channel after a second instead of five minutes.
 const AGED_CHANNEL_MS: i64 = 1_000;
 /// The pools that a setting limits, with that setting.
@@ -108,6 +111,7 @@ impl ResourceBounds {
             Hog::NeverReads(_) => 0,
         });
         let request = stalled.fold(self.largest_request, u64::max) + REQUEST_STATE;
+        let response = RESPONSE_RECORDS.max(polls::largest(scene)) + RESPONSE_STATE;
         for (pool, limit) in &pools.limits {
             let setting = CONFIGURED.iter().find(|(it, _)| it == pool);
             let configured = setting.and_then(|(_, name)| scene.script.setting(name));
@@ -116,7 +120,7 @@ impl ResourceBounds {
                 "{pool} is limited to {limit} bytes, not {configured:?}"
             )?;
             let excess = match &**pool {
-                "responses" => pools.connections * RESPONSE + 2 * request,
+                "responses" => pools.connections * response + 2 * request,
                 _ => 2 * request,
             };
             let used = pools.used[pool];

@@ -30,6 +30,10 @@ const MIN_BATCH_BYTES: i32 = 61;
 const OPENING: u64 = 12;
 /// The default of `fetch.max.bytes`.
 const MAX_BYTES: u64 = 57_671_680;
+/// The records that a response may have with any response pool, and with half of the default one's
+/// spare memory.
+const SCARCE_MEMORY_BYTES: u64 = 256 << 10;
+const DEFAULT_MEMORY_BYTES: u64 = 8 << 20;
 
 impl Oracle for Polls {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
@@ -104,7 +108,8 @@ fn opening(scene: &Scene<'_>, requested: &[(Named, i64, i32)]) -> Nanos {
     OPENING * segments.sum::<u64>() * scene.script.weather.disk.most()
 }
 
-fn largest(scene: &Scene<'_>) -> u64 {
+/// An upper bound of the size of a stored batch.
+pub(in crate::oracle) fn largest(scene: &Scene<'_>) -> u64 {
     let bytes = scene.script.operations().map(|op| match op {
         Operation::Produce { bytes, .. } | Operation::Transact { bytes, .. } => {
             2 * u64::from(*bytes)
@@ -158,6 +163,10 @@ fn check_omitted(scene: &Scene<'_>, sent: &SentRequest, parts: &[(Named, Fetched
     let limit = |bytes: &i32| u64::from(bytes.unsigned_abs());
     let most = limit(max_bytes).min(setting(scene, "fetch.max.bytes", MAX_BYTES));
     let most = scene.script.fetch_quotas(APP).fold(most, u64::min);
+    let most = most.min(match scene.script.setting("queued.max.response.bytes") {
+        Some(_) => SCARCE_MEMORY_BYTES,
+        None => DEFAULT_MEMORY_BYTES,
+    });
     let largest = largest(scene);
     // The first batch of a response is complete even if it exceeds the limit.
     let takes = |bytes: &i32| limit(bytes).max(largest);

@@ -1,7 +1,7 @@
 //! Checks each Fetch response by itself. Its batches were sent by a client, are intact, and lie
 //! below the high watermark, or below the last stable offset with `read_committed`. Batches and
 //! records are consecutive and start at the fetch offset, except for the gaps of compaction and
-//! the holes that an operator has given up.
+//! the holes that an operator has given up. No fault excuses a wrong checksum or malformed records.
 
 use crate::history::{Batch, Fetched, FetchedBatch, FetchedRecord, Named, Partition, Seen, Wrong};
 use crate::oracle::{Oracle, Scene, Verdict, fetch_offset, fetches, fired, require};
@@ -15,18 +15,16 @@ impl Oracle for Visibility {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         for (sent, named, fetched) in fetches(seen) {
             let batches = scene.intact(sent, named, fetched);
-            let is_corrupt = scene.damaged(named).is_some();
-            if let Some(what) = fetched.garbled.as_ref().filter(|_| !is_corrupt) {
+            if let Some(what) = &fetched.garbled {
                 return fired!("{named}: {what}");
+            }
+            if let Some(batch) = fetched.batches.iter().find(|it| !it.crc_is_valid) {
+                let base = batch.base_offset;
+                return fired!("{named}: the checksum of the batch at {base} is wrong");
             }
             check_bounds(named, fetched, sent.reads_committed(), batches)?;
             let mut next = fetch_offset(sent, named).expect("the decoder checks the partitions");
             for (position, batch) in batches.iter().enumerate() {
-                let base = batch.base_offset;
-                require!(
-                    batch.crc_is_valid,
-                    "{named}: the checksum of the batch at {base} is wrong"
-                )?;
                 check_offsets(scene, named, batch, next, position == 0)?;
                 if !is_filler(scene, named, batch) {
                     check_contents(scene, named, batch)?;
@@ -229,6 +227,16 @@ mod tests {
         fires(reading(&u), "was sent to t-0");
         let unsent = Rig::<Visibility>::new().fetch(&t, 0, fetched(2, vec![shown(&one, 0)]));
         fires(unsent, "was never sent");
+    }
+
+    #[test]
+    fn corruption_excuses_no_wrong_checksum() {
+        let (t, one) = (topic("t", 1), batch(1, 2));
+        let mut rig = Rig::<Visibility>::acked(&t, &[(&one, 0)]);
+        rig.damage(&t, 0);
+        let mut corrupt = shown(&one, 0);
+        corrupt.crc_is_valid = false;
+        fires(rig.fetch(&t, 0, fetched(2, vec![corrupt])), "the checksum");
     }
 
     /// No checksum covers a batch's base offset.

@@ -15,7 +15,6 @@ pub(super) mod recovery;
 pub(super) mod refusal;
 pub(super) mod repair;
 pub(super) mod retention;
-pub mod sent_bytes;
 pub(super) mod surviving_records;
 pub(super) mod tiered;
 

@@ -2,7 +2,8 @@
 //!
 //! Each request runs in a session (a single-request one if the client wants none), which reads the
 //! available data and waits for `min_bytes` or `max_wait_ms`; see `fetch_session`. The response
-//! consists of header bytes and the batches from the shard, as memory buffers or file ranges.
+//! consists of header bytes and the verified batches from the shard. It is shorter than the client
+//! allows if response memory is scarce.
 //!
 //! A consumer needs Read on each topic, and a follower needs ClusterAction. Every read is
 //! authorized when it is issued, so a session does not outlive a revocation. A broker that repairs
@@ -34,7 +35,7 @@ use ottla_shard::{Delivered, Follower, Isolation, ShardCommand, Source};
 
 use crate::api::{Access, Api, ApiOutcome, access, authorize_replica, epoch, isolation, never};
 use crate::fetch_session::{
-    Fetch, FetchStatus, Interest, PartitionFetch, ReadOutcome, Submitted, TopicKey,
+    Fetch, FetchStatus, Interest, PartitionFetch, ReadBudget, ReadOutcome, Submitted, TopicKey,
 };
 use crate::network::connection::Reply;
 use crate::peers::repair_fetch::DEBUGGING_REPLICA_ID;
@@ -258,10 +259,14 @@ pub(crate) fn advance(
         true => Err(ErrorCode::TopicAuthorizationFailed),
         false => cluster::find(image, topic, partition),
     };
+    let budget = ReadBudget {
+        reads: most,
+        spare_bytes: context.connections.spare_response_bytes(),
+    };
     let commands = &mut context.fetch_commands;
     context
         .sessions
-        .advance(now.mono, index, most, resolve, commands)
+        .advance(now.mono, index, budget, resolve, commands)
 }
 
 /// The permission that a read needs, or `None` if there is no topic with that id.

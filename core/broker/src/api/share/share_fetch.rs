@@ -28,6 +28,8 @@ use super::share_requests::{
 };
 use crate::api::records::fetch::{encode_with_batches, size};
 use crate::api::{Access, Api, ApiOutcome, never};
+use crate::fetch_session::record_allowance;
+use crate::limits::SHARE_RESPONSE_RECORD_BYTES;
 use crate::network::connection::Reply;
 use crate::request::pending_request::ApiCall;
 use crate::share::{
@@ -135,6 +137,8 @@ fn limits(
     let quota = context.has_quotas().then(|| context.fetch_limit(call));
     let max_bytes = size(request.max_bytes).min(context.config.fetch_max_bytes);
     let max_bytes = max_bytes.min(quota.flatten().unwrap_or(usize::MAX));
+    let allowance = record_allowance(context.connections.spare_response_bytes());
+    let max_bytes = max_bytes.min(allowance).min(SHARE_RESPONSE_RECORD_BYTES);
     Ok(FetchLimits {
         max_records: u32::try_from(request.max_records).unwrap_or(0),
         max_bytes,

@@ -4,6 +4,7 @@
 //!
 //! | usage | effect |
 //! |---|---|
+//! | up to 1/2 | a fetch may read a share of the rest of that half |
 //! | over 1/2 | a connection with unsent responses starts no request |
 //! | over 3/4 | fetches and large requests wait, and clients that do not read are closed |
 //! | over the limit | only requests with small responses start, and started fetches do not read |
@@ -78,6 +79,11 @@ impl Connections {
     /// Whether consumers' fetches must wait before they respond.
     pub fn are_responses_full(&self) -> bool {
         self.responses.is_full()
+    }
+
+    /// The memory that large responses to fetches may still take without delaying any request.
+    pub fn spare_response_bytes(&self) -> usize {
+        (self.responses.limit / 2).saturating_sub(self.responses.used)
     }
 
     /// Returns memory to the pool, and resumes the waiting connections before any newcomer.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_machine::{CloseReason, Effect, Part, Peer, Want};
+use ottla_machine::{CloseReason, Effect, Peer, Want};
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -29,8 +29,6 @@ const PRODUCE: i16 = 9;
 pub(super) struct Client {
     want: Option<Want>,
     pub(super) got: Vec<u8>,
-    /// The number of those bytes that were sent from memory.
-    pub(super) from_memory: usize,
     queued: u64,
     pub(super) closed: bool,
     /// Whether the client has stopped reading.
@@ -109,19 +107,7 @@ impl World {
                 let client = self.clients.get_mut(&conn).expect("a connection");
                 assert!(!client.closed, "nothing is sent behind the end");
                 client.queued += parts.len() as u64;
-                for part in &parts.0 {
-                    client.got.extend_from_slice(&match part {
-                        Part::Bytes(bytes) => {
-                            client.from_memory += bytes.len();
-                            bytes.to_vec()
-                        }
-                        Part::File {
-                            file,
-                            position,
-                            length,
-                        } => self.disk.range(*file, *position, *length as usize).to_vec(),
-                    });
-                }
+                client.got.extend_from_slice(&parts.leading_bytes());
                 if !client.deaf {
                     self.events
                         .push_back(Event::Sent(conn, client.queued, None));

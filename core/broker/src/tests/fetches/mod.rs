@@ -1,7 +1,7 @@
 //! Fetches and their sessions.
 
 use bytes::Bytes;
-use ottla_machine::{Conn, Time};
+use ottla_machine::Conn;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::{ApiKey, Records, Uuid};
@@ -204,7 +204,7 @@ fn every_version_returns_the_produced_records() {
 }
 
 #[test]
-fn response_interleaves_file_ranges_with_bytes() {
+fn response_joins_the_parts_of_a_read() {
     use ottla_machine::{Offset, Part, Parts};
     use ottla_shard::{Answer, ReadAnswer, ShardReply};
     let mut harness = Harness::new();
@@ -217,12 +217,7 @@ fn response_interleaves_file_ranges_with_bytes() {
     else {
         panic!("a read was asked");
     };
-    let range = Part::File {
-        file: super::harness::FILE,
-        position: 3,
-        length: 5,
-    };
-    let records = Parts(vec![Part::Bytes(Bytes::from_static(b"head")), range]);
+    let records = Parts(["head", "tail"].map(|it| Part::Bytes(it.into())).into());
     let read = ReadAnswer {
         awaits_store: false,
         has_more: false,
@@ -233,7 +228,6 @@ fn response_interleaves_file_ranges_with_bytes() {
         aborted: None,
         preferred: None,
         available: 0,
-        ranges: Default::default(),
         caught_up: false,
         next: Offset(9),
         records,
@@ -241,11 +235,7 @@ fn response_interleaves_file_ranges_with_bytes() {
     harness.tell(vec![ShardReply::Answer(ticket, Answer::Read(read))]);
     harness.turn();
     let got = told(&mut harness, conn, 11).expect("a response");
-    assert_eq!(
-        got.said[0].4,
-        Bytes::from_static(b"head\x03\x04\x05\x06\x07")
-    );
-    assert_eq!(harness.client(conn).files, 1);
+    assert_eq!(got.said[0].4, Bytes::from_static(b"headtail"));
 }
 
 #[test]
@@ -489,33 +479,6 @@ fn data_that_arrives_during_a_slow_read_is_returned() {
     let got = told(&mut harness, conn, 11).expect("its time is up");
     let names = vec![("t-0".into(), size_of(1_000)), ("t-1".into(), 0)];
     assert_eq!(got.names(), names);
-}
-
-/// The shard must not close a released file that a read since that time may refer to.
-#[test]
-fn pending_response_pins_files_from_the_start_of_its_round() {
-    let mut harness = Harness::new();
-    harness.topic("t", 2);
-    let conn = harness.connect();
-    let reads_since = |harness: &Harness| harness.front.context.sessions.reads_since();
-    harness.held = Some(Default::default());
-    let began = harness.now.mono;
-    let poll = Ask {
-        wait: 30_000,
-        ..Ask::of(&[("t", 0, 0), ("t", 1, 0)])
-    };
-    harness.send(conn, &poll.bytes());
-    harness.pass_ms(7);
-    assert_eq!(reads_since(&harness), began, "the shard has not answered");
-    harness.release(false);
-    assert_eq!(
-        reads_since(&harness),
-        Time::NEVER,
-        "a parked one has nothing"
-    );
-    produce(&mut harness, "t", 0, 1_000);
-    assert!(told(&mut harness, conn, 11).is_some());
-    assert_eq!(reads_since(&harness), Time::NEVER);
 }
 
 #[test]

@@ -341,10 +341,6 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "log.tail.cache.bytes" Int "67108864" [0..67108864] Low readonly
         => "The memory for recently appended batches of all partitions. The default is lower in a \
             small container. Kafka does not have this setting.";
-    "log.verify.on.fetch" Boolean "false" any Low readonly
-        => "Verifies all records that the node serves from its segment files, even those \
-            that it has written to an active segment in the last minute. Kafka does not have \
-            this setting.";
     "max.connection.creation.rate" Int "2147483647" [0..] Medium cluster
         => "New connections per second, for the broker or with a listener prefix. Further \
             ones wait.";
@@ -421,9 +417,6 @@ pub(super) const KEYS: &[Definition] = keys! { Broker
     "process.roles" List required [of "broker" "controller"] High readonly
         => "Whether this node serves clients (`broker`), manages the cluster metadata \
             (`controller`), or does both.";
-    "produce.batch.validation" String "relaxed" [of "relaxed" "strict"] Medium readonly
-        => "`strict` decompresses every produced batch and validates each record. `relaxed` does \
-            so only when needed. Kafka does not have this setting.";
     "producer.id.expiration.check.interval.ms" Int "600000" [1..] Low readonly internal;
     "producer.id.expiration.ms" Int "86400000" [1..] Low cluster
         => "A partition drops the state of an idempotent producer that has not written for this \

@@ -1,11 +1,22 @@
-//! The cached bytes in Fetch and ShareFetch responses.
+//! The size of Fetch and ShareFetch responses follows the spare response memory.
 
 use super::*;
-use crate::limits::CONSUMER_CACHED_BYTES;
+use crate::limits::MIN_RESPONSE_RECORD_BYTES;
 
 #[test]
-fn responses_send_file_ranges_beyond_their_allowance() {
-    let mut queue = Queue::new(8, &[]);
+fn responses_shrink_if_memory_is_scarce() {
+    for size in response_sizes(&[]) {
+        assert!(80 * 6_000 < size, "{size}");
+    }
+    for size in response_sizes(&[("queued.max.response.bytes", "1048576")]) {
+        let least = MIN_RESPONSE_RECORD_BYTES;
+        assert!((least - 10_000..least + 2_000).contains(&size), "{size}");
+    }
+}
+
+/// The bytes that a member and a consumer get of 80 batches in 8 partitions.
+fn response_sizes(settings: &[(&str, &str)]) -> [usize; 2] {
+    let mut queue = Queue::new(8, settings);
     let (mut member, consumer) = (queue.join("a"), queue.world.connect());
     (0..80).for_each(|nth| queue.produce(nth % 8, 60));
     (member.request.max_records, member.request.max_bytes) = (10_000, 1 << 20);
@@ -29,10 +40,5 @@ fn responses_send_file_ranges_beyond_their_allowance() {
         &frame(ApiKey::Fetch, 11, |w, v| fetch.encode(w, v)),
     );
     queue.world.quiet();
-    for conn in [member.conn, consumer] {
-        let (client, allowance) = (queue.world.client(conn), CONSUMER_CACHED_BYTES.most());
-        assert!(80 * 6_000 < client.got.len());
-        // The headers are in memory too.
-        assert!((allowance / 2..allowance + 2_000).contains(&client.from_memory));
-    }
+    [member.conn, consumer].map(|conn| queue.world.client(conn).got.len())
 }
