@@ -22,7 +22,7 @@ use ottla_protocol::messages::{
 use crate::config_proposal::Proposal;
 use crate::draft::Draft;
 use crate::features::ELR_VERSION;
-use crate::replication_defaults::MIN_ISR;
+use crate::replication_defaults::{MIN_ISR, kept_min_isr};
 use crate::topic_name::check_topic_name;
 use crate::view::DecisionContext;
 use crate::{
@@ -59,21 +59,17 @@ fn alter(
     let resource = &requested.resource;
     let before = draft.image().config(resource).cloned().unwrap_or_default();
     let scope = scope(resource)?;
-    let mut changed = Vec::new();
+    let mut changed = changes(scope, requested, &before)?;
     let mut values = before.clone();
-    for (name, change) in &requested.changes {
-        let raw = changed_value(scope, name, before.get(name), change)?;
-        let value = raw.as_ref().map(|raw| normalize(scope, name, raw));
-        match &value {
-            Some(value) => values.insert(name.clone(), value.clone()),
-            None => values.remove(name),
+    for (name, value) in &mut changed {
+        if scope == Scope::Topic && *name == MIN_ISR && value.is_none() {
+            let own = before.get(MIN_ISR);
+            *value = own.and_then(|own| kept_min_isr(draft.image(), ctx.view, own));
+        }
+        match value {
+            Some(value) => values.insert((*name).clone(), value.clone()),
+            None => values.remove(*name),
         };
-        changed.push((name, value));
-    }
-    if requested.replaces {
-        let named = |name: &String| requested.changes.iter().any(|(it, _)| it == name);
-        values.retain(|name, _| named(name));
-        changed.extend(before.keys().filter(|it| !named(it)).map(|it| (it, None)));
     }
     let proposal = Proposal {
         image: draft.image(),
@@ -116,6 +112,24 @@ fn alter(
     let changed = changed.map(|(name, value)| (name.as_str(), value));
     write(draft, resource, changed);
     Ok(())
+}
+
+/// The normalized values that a request sets; `None` deletes a config.
+fn changes<'a>(
+    scope: Scope,
+    requested: &'a ConfigAlteration,
+    before: &'a BTreeMap<String, String>,
+) -> Result<Vec<(&'a String, Option<String>)>, ApiError> {
+    let mut changed = Vec::new();
+    for (name, change) in &requested.changes {
+        let raw = changed_value(scope, name, before.get(name), change)?;
+        changed.push((name, raw.map(|raw| normalize(scope, name, &raw))));
+    }
+    if requested.replaces {
+        let named = |name: &String| requested.changes.iter().any(|(it, _)| it == name);
+        changed.extend(before.keys().filter(|it| !named(it)).map(|it| (it, None)));
+    }
+    Ok(changed)
 }
 
 /// Keeps defaults and the controller's file from replacing a cluster-wide `min.insync.replicas`.

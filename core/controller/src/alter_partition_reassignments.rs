@@ -2,7 +2,8 @@
 //! KIP-860).
 //!
 //! - A request that changes the number of a partition's replicas chooses the topic's replication
-//!   factor, so the topic no longer [grows](crate::growth). Cancelling its growth ends that too.
+//!   factor, unless the controller would choose the same. The topic then no longer
+//!   [grows](crate::growth). Cancelling its growth ends that too.
 //! - Unlike in Kafka, a cancellation may not delete replicas that `min.insync.replicas` needs.
 
 use ottla_machine::NodeId;
@@ -16,6 +17,7 @@ use crate::election::{ElectionRules, change_to};
 use crate::membership::{is_online, rules};
 use crate::placement::validate_replicas;
 use crate::reassignment::{Assignment, without};
+use crate::replication_defaults::automatic_factor;
 use crate::view::DecisionContext;
 use crate::{ApiError, Reassignment};
 
@@ -63,7 +65,9 @@ fn reassign(
                     let why = format!("The replication factor is changed from {now} to {to}");
                     return Err((ErrorCode::InvalidReplicationFactor, why));
                 }
-                origin = Some(Origin::Chosen);
+                if target.len() != automatic_factor(image) {
+                    origin = Some(Origin::Chosen);
+                }
             }
             let moving = Assignment::towards(partition, &target);
             (moving, partition.isr.clone())

@@ -13,7 +13,7 @@ use ottla_protocol::messages::MetadataRecord;
 use crate::choices::{self, Origin};
 use crate::draft::Draft;
 use crate::placement::{new_partition, spread, validate_assignments};
-use crate::replication_defaults::automatic_factor;
+use crate::replication_defaults::{automatic_factor, grown_factor};
 use crate::soft::ControllerSoftState;
 use crate::topic_name::is_internal;
 use crate::view::DecisionContext;
@@ -77,7 +77,14 @@ fn add(
         None => {
             // The older partitions of an automatic topic may still be waiting for their replicas.
             let factor = match choices::origin(draft.image(), topic.id) {
-                Some(Origin::Automatic) => automatic_factor(draft.image()),
+                Some(Origin::Automatic) => {
+                    let reached = topic
+                        .partitions
+                        .first()
+                        .map_or(1, |it| it.replication_factor());
+                    let grown = grown_factor(draft.image(), &ctx.view.statics, name);
+                    grown.max(reached).min(automatic_factor(draft.image()))
+                }
                 Some(Origin::Chosen) | None => factor,
             };
             spread(draft.image(), &topic.partitions, more, factor as i16, rng)?

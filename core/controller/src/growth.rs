@@ -3,6 +3,8 @@
 //!
 //! - Writable: an adding replica does not count toward the cap on `min.insync.replicas`, so
 //!   producers never wait for a copy.
+//! - One by one: a reassignment completes only with all of its adding replicas, so each adds one.
+//!   If that broker fails before it has caught up, another one takes its place.
 //! - Paced: only [`limits::GROWING_PARTITIONS`] are copied at a time, because in-sync partitions
 //!   share the followers' fetches with them. Unlike a rate, that cannot keep a copy from finishing.
 //! - Stateless: each round derives its work from the metadata, so a new controller continues.
@@ -14,14 +16,15 @@ use std::sync::Arc;
 
 use ottla_machine::NodeId;
 use ottla_metadata::config::state_topics::is_state_topic;
-use ottla_metadata::config::{DEFAULT_MIN_ISR, DEFAULT_REPLICAS};
+use ottla_metadata::config::{DEFAULT_MIN_ISR, DEFAULT_REPLICAS, StaticConfig};
 use ottla_metadata::{Broker, Image, Partition, Resource, Topic};
 
 use crate::choices::{self, Origin};
 use crate::draft::Draft;
 use crate::placement::is_active;
+use crate::reassignment::{incomplete, without};
 use crate::replication_defaults::{
-    MIN_ISR, automatic_factor, configured_factor, inherits_unchosen_min_isr, raised_min_isr,
+    MIN_ISR, configured_factor, grown_factor, inherits_unchosen_min_isr, raised_min_isr,
 };
 use crate::view::{Deadlines, DecisionContext, Timer};
 use crate::{alter_configs, alter_partition_reassignments, internal_topics, limits};
@@ -36,7 +39,7 @@ pub(crate) fn begin(image: &Image, ctx: &DecisionContext<'_>, timers: &mut Deadl
 fn has_work(image: &Image, ctx: &DecisionContext<'_>) -> bool {
     raised_min_isr(image, &ctx.view.statics).is_some()
         || unprotected_offsets(image, ctx).is_some()
-        || !short_topics(image).is_empty()
+        || !short_topics(image, &ctx.view.statics).is_empty()
 }
 
 /// Runs one round, and schedules the next if this one had work.
@@ -108,15 +111,21 @@ fn set_min_isr(draft: &mut Draft, resource: &Resource, value: i64) {
     alter_configs::write(draft, resource, [(MIN_ISR, Some(value.to_string()))]);
 }
 
-/// The automatic topics with a partition that lacks replicas.
-fn short_topics(image: &Image) -> Vec<&Arc<Topic>> {
-    let factor = automatic_factor(image);
-    let is_short = |it: &Arc<Partition>| it.replicas.len() - it.removing.len() < factor;
-    let topics = image.topics();
-    let topics = topics.filter(|topic| topic.partitions.iter().any(is_short));
+/// The automatic topics with a partition that lacks replicas, or is still gaining one.
+fn short_topics<'a>(image: &'a Image, statics: &StaticConfig) -> Vec<&'a Arc<Topic>> {
+    let has_short = |topic: &&Arc<Topic>| {
+        let factor = grown_factor(image, statics, &topic.name);
+        topic.partitions.iter().any(|it| is_short(it, factor))
+    };
+    let topics = image.topics().filter(has_short);
     topics
         .filter(|topic| choices::origin(image, topic.id) == Some(Origin::Automatic))
         .collect()
+}
+
+fn is_short(partition: &Partition, factor: usize) -> bool {
+    let is_gaining = partition.removing.is_empty() && !partition.adding.is_empty();
+    is_gaining || partition.replicas.len() - partition.removing.len() < factor
 }
 
 /// Whether the partition is being copied. A copy that waits for a broker must not hold up others.
@@ -128,7 +137,7 @@ fn is_copying(image: &Image, partition: &Partition) -> bool {
 /// Starts as many reassignments as the limit allows. Returns the number of partitions being copied.
 fn extend(draft: &mut Draft, ctx: &DecisionContext<'_>) -> usize {
     let image = draft.image().clone();
-    let factor = automatic_factor(&image);
+    let statics = &ctx.view.statics;
     let mut loads: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut copying = 0;
     for partition in image.topics().flat_map(|topic| &topic.partitions) {
@@ -138,7 +147,7 @@ fn extend(draft: &mut Draft, ctx: &DecisionContext<'_>) -> usize {
         }
     }
     let mut short = Vec::new();
-    for topic in short_topics(&image) {
+    for topic in short_topics(&image, statics) {
         let partitions = (0..).zip(&topic.partitions);
         // A partition that an operator is moving grows afterwards.
         let partitions = partitions.filter(|(_, it)| it.has_leader() && it.removing.is_empty());
@@ -147,45 +156,54 @@ fn extend(draft: &mut Draft, ctx: &DecisionContext<'_>) -> usize {
     // A second replica matters more than a third.
     short.sort_by_key(|(topic, _, it)| (!is_state_topic(&topic.name), it.replication_factor()));
     for (topic, index, partition) in short {
-        let was_copying = is_copying(&image, partition);
         // State topics are small, and every group and transaction depends on them.
         let may_start = copying < limits::GROWING_PARTITIONS || is_state_topic(&topic.name);
-        if !may_start && !was_copying {
-            continue;
-        }
+        let factor = grown_factor(&image, statics, &topic.name);
         let turn = usize::from(topic.id.0[15]) + index as usize;
-        let target = extended(&image, &partition.replicas, factor, turn, &mut loads);
-        if target != partition.replicas {
+        let mut failed = incomplete(partition);
+        failed.retain(|id| !is_active(&image, *id));
+        let mut target = without(&partition.replicas, &failed);
+        let adding = without(&partition.adding, &failed);
+        let is_changed = if !adding.is_empty() {
+            // An operator may add several replicas. A failed one must not hold up the others.
+            !failed.is_empty() && without(&adding, &partition.isr).is_empty()
+        } else if may_start
+            && target.len() < factor
+            && add_replica(&image, &mut target, turn, &mut loads)
+        {
+            copying += 1;
+            true
+        } else {
+            // A broker that returns continues its copy.
+            failed.iter().any(|id| image.broker(*id).is_none())
+        };
+        if is_changed {
             alter_partition_reassignments::start(draft, ctx, topic, index, &target);
-            copying += usize::from(!was_copying);
         }
     }
     copying
 }
 
-/// Adds active brokers to `replicas`: those in other racks first, and then the least loaded. With
-/// consecutive values of `turn`, each broker gets its share of the preferred leaders.
-fn extended(
+/// Adds an active broker to `replicas`, and returns whether there is one. It prefers other racks,
+/// and then the least loaded. With consecutive values of `turn`, each broker gets its share of the
+/// preferred leaders.
+fn add_replica(
     image: &Image,
-    replicas: &[NodeId],
-    factor: usize,
+    replicas: &mut Vec<NodeId>,
     turn: usize,
     loads: &mut BTreeMap<NodeId, usize>,
-) -> Vec<NodeId> {
-    let mut target = replicas.to_vec();
-    while target.len() < factor {
-        let shares_rack = |broker: &Broker| {
-            let mut holders = target.iter().filter_map(|id| image.broker(*id));
-            holders.any(|holder| holder.rack == broker.rack)
-        };
-        let candidates = image.brokers();
-        let candidates = candidates.filter(|it| it.is_active() && !target.contains(&it.id));
-        let Some(best) = candidates.min_by_key(|it| (shares_rack(it), loads.get(&it.id))) else {
-            break;
-        };
-        *loads.entry(best.id).or_default() += 1;
-        let leads = turn % (target.len() + 1) == target.len();
-        target.insert(if leads { 0 } else { target.len() }, best.id);
-    }
-    target
+) -> bool {
+    let shares_rack = |broker: &Broker| {
+        let mut holders = replicas.iter().filter_map(|id| image.broker(*id));
+        holders.any(|holder| holder.rack == broker.rack)
+    };
+    let candidates = image.brokers();
+    let candidates = candidates.filter(|it| it.is_active() && !replicas.contains(&it.id));
+    let Some(best) = candidates.min_by_key(|it| (shares_rack(it), loads.get(&it.id))) else {
+        return false;
+    };
+    *loads.entry(best.id).or_default() += 1;
+    let leads = turn % (replicas.len() + 1) == replicas.len();
+    replicas.insert(if leads { 0 } else { replicas.len() }, best.id);
+    true
 }

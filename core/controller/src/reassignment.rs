@@ -38,11 +38,14 @@ impl Assignment {
     }
 
     /// The assignment that moves the partition to `target`. A replica that is being added stays so.
+    /// If `target` omits it before it has caught up, it is dropped: as a removing replica, it would
+    /// count toward the replication factor.
     pub(crate) fn towards(partition: &Partition, target: &[NodeId]) -> Assignment {
         let settled = without(&partition.replicas, &partition.adding);
-        let (mut adding, mut removing) = (
-            without(target, &settled),
-            without(&partition.replicas, target),
+        let mut adding = without(target, &settled);
+        let mut removing = without(
+            &without(&partition.replicas, target),
+            &incomplete(partition),
         );
         adding.sort_unstable();
         removing.sort_unstable();
@@ -92,6 +95,17 @@ impl Assignment {
             (completed, in_sync)
         })
     }
+}
+
+/// The adding replicas that no election relies on, because they may lack committed records.
+pub(crate) fn incomplete(partition: &Partition) -> Vec<NodeId> {
+    let candidates = [
+        &partition.isr[..],
+        &partition.elr,
+        &partition.last_known_elr,
+    ]
+    .concat();
+    without(&partition.adding, &candidates)
 }
 
 /// The elements of `nodes` that are not in `others`.

@@ -22,6 +22,13 @@ pub(crate) fn automatic_factor(image: &Image) -> usize {
     image.brokers().count().clamp(1, DEFAULT_REPLICAS)
 }
 
+/// The replication factor that an automatic topic grows to. A setting that was added after its
+/// creation limits that.
+pub(crate) fn grown_factor(image: &Image, statics: &StaticConfig, topic: &str) -> usize {
+    let limit = configured_factor(statics, topic).and_then(|it| usize::try_from(it).ok());
+    automatic_factor(image).min(limit.unwrap_or(DEFAULT_REPLICAS))
+}
+
 /// The replication factor that a node's settings specify for a topic.
 pub(crate) fn configured_factor(statics: &StaticConfig, topic: &str) -> Option<i16> {
     let setting = match topic {
@@ -60,11 +67,26 @@ fn is_min_isr_chosen(image: &Image, statics: &StaticConfig) -> bool {
 
 /// Gives a new topic the default `min.insync.replicas` if it would not inherit it.
 pub(crate) fn complete(image: &Image, view: &ControllerView, topic: &mut NewTopic) {
-    let is_set = topic.configs.iter().any(|(name, _)| name == MIN_ISR);
-    if !is_set && inherits_unchosen_min_isr(image, view) {
+    let own = topic.configs.iter_mut().find(|(name, _)| name == MIN_ISR);
+    if let Some((_, value)) = own {
+        // A broker of 0.4.0 derives a 1 from a small cluster, which looks the same as a choice.
+        if let Some(setting) = internal_topics::min_isr_setting(&topic.name)
+            && topic.replication_factor == -1
+            && value.as_deref() == Some("1")
+        {
+            *value = Some(view.statics.integer(setting).to_string());
+        }
+    } else if inherits_unchosen_min_isr(image, view) {
         let value = Some(DEFAULT_MIN_ISR.to_string());
         topic.configs.push((MIN_ISR.to_owned(), value));
     }
+}
+
+/// The `min.insync.replicas` that a topic keeps when a request removes its `own`. AlterConfigs
+/// removes every config that it omits, so a removal is no choice of the inherited 1.
+pub(crate) fn kept_min_isr(image: &Image, view: &ControllerView, own: &str) -> Option<String> {
+    let was_safe = own.parse().is_ok_and(|it: i64| DEFAULT_MIN_ISR <= it);
+    (was_safe && inherits_unchosen_min_isr(image, view)).then(|| DEFAULT_MIN_ISR.to_string())
 }
 
 /// The `min.insync.replicas` in the controller's file, if it must replace a lower cluster-wide one.
@@ -79,17 +101,18 @@ pub(crate) fn raised_min_isr(image: &Image, statics: &StaticConfig) -> Option<i6
 }
 
 /// Whether somebody chose the setting that lets a single disk acknowledge a topic's records: its
-/// one replica, or else its inherited `min.insync.replicas`.
+/// one replica, or else the `min.insync.replicas` that it got from a setting.
 pub fn is_one_disk_chosen(image: &Image, statics: &StaticConfig, topic: &Topic) -> bool {
     let mut partitions = topic.partitions.iter();
     if !partitions.any(|it| it.replication_factor() == 1) {
+        if let Some(setting) = internal_topics::min_isr_setting(&topic.name) {
+            return statics.explicit(setting) == Some("1");
+        }
         let stored = image.config(&Resource::cluster());
         let is_minimal = stored.and_then(|it| it.get(MIN_ISR)).map(String::as_str) == Some("1");
         let is_requested = is_minimal && choices::overridden_min_isr(image).is_some();
         return is_requested || statics.explicit(MIN_ISR) == Some("1");
     }
-    match choices::origin(image, topic.id) {
-        Some(origin) => origin == Origin::Chosen,
-        None => configured_factor(statics, &topic.name) == Some(1),
-    }
+    choices::origin(image, topic.id) == Some(Origin::Chosen)
+        || configured_factor(statics, &topic.name) == Some(1)
 }

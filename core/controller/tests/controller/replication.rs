@@ -18,6 +18,7 @@ const THREE: NodeId = NodeId(3);
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
 const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
+const TRANSACTIONS_MIN_ISR: &str = "transaction.state.log.min.isr";
 const MIN_ISR: &str = "min.insync.replicas";
 
 type Settings<'a> = &'a [(&'a str, &'a str)];
@@ -107,6 +108,30 @@ fn replica_counts(world: &World, name: &str) -> Vec<usize> {
     partitions.iter().map(|it| it.replicas.len()).collect()
 }
 
+/// The first partition's settled replicas and its adding ones, sorted.
+fn shape(world: &World, name: &str) -> [Vec<i32>; 2] {
+    let partition = &partitions(world, name)[0];
+    [false, true].map(|is_adding| {
+        let replicas = partition.replicas.iter();
+        let replicas = replicas.filter(|id| partition.adding.contains(id) == is_adding);
+        let mut ids: Vec<i32> = replicas.map(|id| id.0).collect();
+        ids.sort_unstable();
+        ids
+    })
+}
+
+fn add_partitions(world: &mut World, name: &str, count: i32) {
+    let response = world.send(Request::CreatePartitions {
+        topics: vec![NewPartitions {
+            name: name.to_owned(),
+            count,
+            assignments: None,
+        }],
+        validate_only: false,
+    });
+    assert!(matches!(response, Response::CreatePartitions(it) if it[0].1.is_ok()));
+}
+
 fn min_isr(world: &World, name: &str) -> i64 {
     let layers = world.image().layers(Some(name), ONE, &world.view.statics);
     layers.integer(MIN_ISR)
@@ -129,10 +154,13 @@ fn set_fenced(world: &mut World, id: NodeId, want_fence: bool) {
     world.beat(Heartbeat { want_fence, ..beat }).unwrap();
 }
 
-/// The leaders report that all replicas of a topic are in sync. The next round follows.
+/// The leaders report that all active replicas of a topic are in sync. The next round follows.
 fn catch_up(world: &mut World, name: &str) {
     let topic_id = world.image().topic_named(name).unwrap().id;
     for (index, partition) in (0..).zip(partitions(world, name)) {
+        let is_active = |id: &&NodeId| world.image().broker(**id).unwrap().is_active();
+        let active = partition.replicas.iter().filter(is_active);
+        let isr = active.map(|id| (*id, -1)).collect();
         let response = world.send(Request::AlterPartition {
             broker: partition.leader,
             epoch: world.image().broker(partition.leader).unwrap().epoch,
@@ -141,7 +169,7 @@ fn catch_up(world: &mut World, name: &str) {
                 index,
                 leader_epoch: partition.leader_epoch,
                 partition_epoch: partition.partition_epoch,
-                isr: partition.replicas.iter().map(|id| (*id, -1)).collect(),
+                isr,
             }],
         });
         let accepted =
@@ -166,16 +194,21 @@ fn reassign(world: &mut World, name: &str, replicas: Option<&[i32]>) {
     );
 }
 
-fn set_cluster_min_isr(world: &mut World, value: &str) {
+fn alter(world: &mut World, resource: Resource, replaces: bool, change: (&str, ConfigChange)) {
     let response = world.send(Request::AlterConfigs {
         resources: vec![ConfigAlteration {
-            resource: Resource::cluster(),
-            replaces: false,
-            changes: vec![(MIN_ISR.to_owned(), ConfigChange::Set(value.to_owned()))],
+            resource,
+            replaces,
+            changes: vec![(change.0.to_owned(), change.1)],
         }],
         validate_only: false,
     });
     assert_eq!(response, Response::AlterConfigs(vec![Ok(())]));
+}
+
+fn set_cluster_min_isr(world: &mut World, value: &str) {
+    let change = (MIN_ISR, ConfigChange::Set(value.to_owned()));
+    alter(world, Resource::cluster(), false, change);
 }
 
 #[test]
@@ -213,21 +246,80 @@ fn automatic_topics_grow_as_brokers_join_one_after_another() {
         grow(&mut world, NodeId(id));
         for name in ["t", OFFSETS] {
             assert_eq!(replica_counts(&world, name), [replicas; 6]);
+            for partition in partitions(&world, name) {
+                let writable = partition.isr.len();
+                assert_eq!(partition.replication_factor(), writable);
+            }
+            catch_up(&mut world, name);
         }
     }
     let mut preferred = [0; 3];
     for partition in partitions(&world, "t") {
-        assert_eq!(partition.isr, [ONE], "new replicas have to catch up first");
-        assert_eq!(partition.replication_factor(), 1, "it stays writable");
+        assert_eq!(partition.replication_factor(), 3);
         preferred[partition.replicas[0].0 as usize - 1] += 1;
     }
     assert_eq!(preferred, [2, 2, 2]);
+}
+
+#[test]
+fn second_replica_counts_although_the_third_broker_fails() {
+    let mut world = cluster(1, &[]);
+    create(&mut world, "t", 1, -1);
+    grow(&mut world, TWO);
+    grow(&mut world, THREE);
+    assert_eq!(shape(&world, "t"), [vec![1], vec![2]]);
     catch_up(&mut world, "t");
-    assert!(
-        partitions(&world, "t")
-            .iter()
-            .all(|it| it.replication_factor() == 3)
-    );
+    set_fenced(&mut world, THREE, true);
+    world.wait(limits::GROWTH_ROUND_MS);
+    assert_eq!(shape(&world, "t"), [vec![1, 2], vec![3]], "it may return");
+    grow(&mut world, NodeId(4));
+    assert_eq!(shape(&world, "t"), [vec![1, 2], vec![4]]);
+    world.send(Request::UnregisterBroker(NodeId(4)));
+    world.wait(limits::GROWTH_ROUND_MS);
+    assert_eq!(shape(&world, "t"), [vec![1, 2], vec![]]);
+}
+
+#[test]
+fn reassignment_to_the_automatic_factor_leaves_the_topic_automatic() {
+    let mut world = cluster(1, &[]);
+    create(&mut world, "t", 1, -1);
+    grow(&mut world, TWO);
+    grow(&mut world, THREE);
+    reassign(&mut world, "t", Some(&[1, 2, 3]));
+    set_fenced(&mut world, THREE, true);
+    catch_up(&mut world, "t");
+    assert_eq!(shape(&world, "t"), [vec![1, 2], vec![]]);
+    set_fenced(&mut world, THREE, false);
+    world.wait(0);
+    assert_eq!(shape(&world, "t"), [vec![1, 2], vec![3]]);
+}
+
+#[test]
+fn new_target_drops_an_adding_replica_that_has_not_caught_up() {
+    let mut world = cluster(4, &[]);
+    world.topic("t", &[&[1]]);
+    reassign(&mut world, "t", Some(&[1, 2, 3]));
+    reassign(&mut world, "t", Some(&[1, 2, 4]));
+    assert_eq!(shape(&world, "t"), [vec![1], vec![2, 4]]);
+    reassign(&mut world, "t", None);
+    assert_eq!(shape(&world, "t"), [vec![1], vec![]]);
+}
+
+#[test]
+fn later_replication_factor_setting_limits_growth() {
+    // The brokers at the topic's creation, the setting, and the replicas in the end.
+    for (brokers, setting, replicas) in [(1, "1", 1), (1, "2", 2), (2, "1", 2), (1, "5", 3)] {
+        let mut world = cluster(brokers, &[]);
+        create(&mut world, "t", 1, -1);
+        let mut world = restarted(&world, &[("default.replication.factor", setting)]);
+        for id in brokers + 1..=3 {
+            grow(&mut world, NodeId(id));
+            catch_up(&mut world, "t");
+        }
+        add_partitions(&mut world, "t", 2);
+        assert_eq!(replica_counts(&world, "t"), [replicas; 2], "{setting}");
+        assert_eq!(is_chosen(&world, "t"), replicas == 1);
+    }
 }
 
 #[test]
@@ -267,15 +359,7 @@ fn new_broker_that_fails_does_not_hold_up_the_next_one() {
     );
 
     // A new partition does not wait for the older ones.
-    let response = world.send(Request::CreatePartitions {
-        topics: vec![NewPartitions {
-            name: "a".to_owned(),
-            count: count as i32,
-            assignments: None,
-        }],
-        validate_only: false,
-    });
-    assert!(matches!(response, Response::CreatePartitions(it) if it[0].1.is_ok()));
+    add_partitions(&mut world, "a", count as i32);
     assert_eq!(partitions(&world, "a")[count - 1].replication_factor(), 3);
 }
 
@@ -428,16 +512,11 @@ fn upgrade_changes_only_new_topics_and_the_minimum_of_the_offsets() {
 
 #[test]
 fn state_topics_of_an_upgraded_node_grow_and_get_the_default_minimum() {
-    let mut old = cluster(1, &[(MIN_ISR, "1")]);
+    let mut old = cluster(1, &[(MIN_ISR, "1"), (TRANSACTIONS_MIN_ISR, "1")]);
     create(&mut old, "t", 1, 1);
     create(&mut old, "_schemas", 1, 1);
     create_internal(&mut old, OFFSETS, 1, &[]);
-    create_internal(
-        &mut old,
-        TRANSACTIONS,
-        1,
-        &[("transaction.state.log.min.isr", "1")],
-    );
+    create_internal(&mut old, TRANSACTIONS, 1, &[(TRANSACTIONS_MIN_ISR, "1")]);
     for (settings, replicas) in [(&[][..], 2), (&[(OFFSETS_REPLICAS, "1")], 1)] {
         let mut world = upgraded(&old, settings);
         grow(&mut world, TWO);
@@ -450,5 +529,56 @@ fn state_topics_of_an_upgraded_node_grow_and_get_the_default_minimum() {
             assert_eq!(replica_counts(&world, name)[0], replicas, "{name}");
             assert_eq!(min_isr(&world, name), replicas as i64, "{name}");
         }
+    }
+}
+
+#[test]
+fn removing_a_topics_minimum_does_not_expose_an_unchosen_one() {
+    let mut old = cluster(3, &[(MIN_ISR, "1")]);
+    create(&mut old, "old", 1, -1);
+    let mut world = upgraded(&old, &[]);
+    create(&mut world, "new", 1, -1);
+    let set = |value: &str| ConfigChange::Set(value.to_owned());
+    let delete = || (MIN_ISR, ConfigChange::Delete);
+    for (name, expected) in [("old", 1), ("new", 2)] {
+        alter(
+            &mut world,
+            Resource::topic(name),
+            true,
+            ("retention.ms", set("1")),
+        );
+        assert_eq!(min_isr(&world, name), expected);
+        alter(&mut world, Resource::topic(name), false, delete());
+        assert_eq!(min_isr(&world, name), expected);
+    }
+    for (own, expected) in [("3", 2), ("1", 1)] {
+        alter(
+            &mut world,
+            Resource::topic("new"),
+            false,
+            (MIN_ISR, set(own)),
+        );
+        alter(&mut world, Resource::topic("new"), false, delete());
+        assert_eq!(min_isr(&world, "new"), expected);
+    }
+    create(&mut world, "newer", 1, -1);
+    set_cluster_min_isr(&mut world, "1");
+    alter(&mut world, Resource::topic("newer"), false, delete());
+    assert_eq!(min_isr(&world, "newer"), 1);
+}
+
+#[test]
+fn transaction_log_has_a_minimum_of_one_only_by_its_setting() {
+    let one = [(TRANSACTIONS_MIN_ISR, "1")];
+    for (of_controller, expected) in [(&[][..], 2), (&one[..], 1)] {
+        let mut world = cluster(2, of_controller);
+        // A broker of 0.4.0 sends this request without the setting.
+        create_internal(&mut world, TRANSACTIONS, 2, &one);
+        assert_eq!(min_isr(&world, TRANSACTIONS), expected);
+        assert_eq!(is_chosen(&world, TRANSACTIONS), expected == 1);
+        assert!(!is_chosen(
+            &upgraded(&world, &[(MIN_ISR, "1")]),
+            TRANSACTIONS
+        ));
     }
 }

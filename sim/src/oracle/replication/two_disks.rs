@@ -4,6 +4,8 @@
 //! - A new partition has two replicas if two brokers are registered, and needs two in sync.
 //! - When the cluster is idle, a partition that was created on the first broker has grown.
 //! - No cancellation deletes a complete replica that `min.insync.replicas` needs.
+//! - An adding replica that has not caught up never becomes a removing one, which would count toward
+//!   the replication factor.
 
 use ottla_machine::NodeId;
 use ottla_metadata::{Image, Resource};
@@ -40,10 +42,14 @@ pub(super) fn broken_rule(
         return (!is_chosen && min_isr() < 2).then_some("min.insync.replicas defaults to 1");
     };
     let is_adding = |id: &NodeId| before.adding.contains(id);
+    let is_next = after.partition_epoch - 1 == before.partition_epoch;
+    let candidates = [&before.isr[..], &before.elr, &before.last_known_elr].concat();
+    let is_incomplete = |id: &NodeId| is_adding(id) && !candidates.contains(id);
+    if is_next && after.removing.iter().any(is_incomplete) {
+        return Some("an incomplete replica counts toward the replication factor");
+    }
     let original = before.replicas.iter().filter(|id| !is_adding(id));
-    let is_cancelled = !before.adding.is_empty()
-        && after.partition_epoch - 1 == before.partition_epoch
-        && original.eq(&after.replicas);
+    let is_cancelled = !before.adding.is_empty() && is_next && original.eq(&after.replicas);
     let allows_unclean = |node| node_config::allows_unclean(script, image, topic, node);
     if !is_cancelled || script.topology.ids().any(allows_unclean) {
         return None;
