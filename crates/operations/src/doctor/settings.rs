@@ -100,8 +100,13 @@ fn accepts_one_disk(now: &Snapshot, topic: &TopicDescription) -> bool {
         return true;
     };
     let own = configs.get(MIN_ISR).filter(|it| it.source == "topic");
-    own.is_some_and(|it| it.value.as_deref() == Some("1"))
-        || now.topic_config(&topic.name, ONE_DISK_CHOSEN) == Some(true)
+    let has_own = own.is_some_and(|it| it.value.as_deref() == Some("1"));
+    let is_chosen: Option<bool> = now.topic_config(&topic.name, ONE_DISK_CHOSEN);
+    match topic.name.as_str() {
+        // These always have their own value, and 0.4.0 wrote a 1 in small clusters.
+        "__transaction_state" | "__share_group_state" => is_chosen.unwrap_or(has_own),
+        _ => has_own || is_chosen == Some(true),
+    }
 }
 
 fn min_isr_one(now: &Snapshot, is_chosen: bool) -> Option<Finding> {

@@ -475,3 +475,45 @@ pub(super) async fn ensure_state_topic(target: &Side, name: &str, options: &Opti
         "Set cleanup.policy=compact on that topic.",
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_client::admin::PartitionDescription;
+
+    use super::*;
+
+    /// The copy's own minimum, for a source with five replicas and a target whose default is 2.
+    fn copied(source: &str, factor: i16) -> Option<String> {
+        let topic = TopicDescription {
+            partitions: vec![PartitionDescription {
+                replicas: vec![1, 2, 3, 4, 5],
+                ..PartitionDescription::default()
+            }],
+            ..TopicDescription::default()
+        };
+        let entry = ConfigEntry {
+            name: MIN_ISR.into(),
+            value: Some(source.into()),
+            source: "cluster".into(),
+            ..ConfigEntry::default()
+        };
+        let defaults = ReplicationDefaults {
+            factor: 3,
+            min_isr: 2,
+        };
+        let options = Options {
+            replication_factor: Some(factor),
+            ..Options::default()
+        };
+        let mut plan = new_topic(&topic, &[entry], 5, defaults, &options);
+        plan.configs.remove(MIN_ISR)
+    }
+
+    #[test]
+    fn min_isr_is_copied_if_the_targets_default_is_weaker() {
+        assert_eq!(copied("3", 5).as_deref(), Some("3"));
+        assert_eq!(copied("9", 5).as_deref(), Some("5"), "the replicas cap it");
+        assert_eq!(copied("1", 5), None);
+        assert_eq!(copied("3", 3), None, "no replica would be spare");
+    }
+}

@@ -5,6 +5,7 @@
 //! | is being reassigned | waits: replacing a reassignment can drop replicas too early in Kafka |
 //! | has the new replicas, or is deleted | is done |
 //! | has the old replicas, and the move has not started | starts when it is safe and its turn |
+//! | has grown, at most to the new count, and the move has not started | starts from those replicas |
 //! | cannot start for lack of disk space, and neither can any other | fails: nothing will free space |
 //! | has other replicas for longer than metadata can lag | fails: another client has changed it |
 
@@ -118,7 +119,8 @@ impl Schedule {
                 }
                 task.contradicted_since = None;
                 obstacle = layout.obstacle(&flight.change);
-            } else if !task.is_started && partition.replicas == task.change.from {
+            } else if !task.is_started && can_start_from(&task.change, &partition.replicas) {
+                task.change.from.clone_from(&partition.replicas);
                 task.contradicted_since = None;
                 task.change.bytes = partition.bytes;
                 obstacle = layout.obstacle(&task.change);
@@ -171,6 +173,14 @@ impl Schedule {
             !is_done
         });
     }
+}
+
+/// Whether a move still applies. The controller may have added replicas since it was planned.
+fn can_start_from(change: &Move, replicas: &[i32]) -> bool {
+    let has_grown = change.from.len() < replicas.len()
+        && replicas.len() <= change.to.len()
+        && change.from.iter().all(|it| replicas.contains(it));
+    has_grown || replicas == change.from.as_slice()
 }
 
 impl Layout {
@@ -340,6 +350,21 @@ mod tests {
         layout.partitions = layout.after(&batch).partitions;
         assert_eq!(all.on_layout(DELETION_LAG / 2, &layout).unwrap().0, []);
         assert!(all.on_layout(DELETION_LAG, &layout).is_err());
+    }
+
+    #[test]
+    fn move_continues_from_the_replicas_that_the_controller_has_added() {
+        let planned = layout(&[&[1]]);
+        for grown in [&[2, 1][..], &[2, 1, 3]] {
+            let now = layout(&[grown]);
+            let (batch, _) = (schedule(&planned, &[1, 2, 3]).on_layout(START, &now)).unwrap();
+            assert_eq!(batch, moves(&now, &[1, 2, 3]));
+
+            // This move would remove the new replicas.
+            let mut outdated = schedule(&planned, &[3]);
+            assert_eq!(outdated.on_layout(START, &now).unwrap().0, []);
+            assert!(outdated.on_layout(METADATA_LAG, &now).is_err());
+        }
     }
 
     #[test]

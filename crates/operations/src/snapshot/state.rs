@@ -25,7 +25,7 @@ pub const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
 pub const HELD_UNTIL: &str = "ottla.deletions.held.until.ms";
 
 /// The pseudo config in which Ottla reports whether somebody chose a topic's single replica, or the
-/// `min.insync.replicas=1` that it inherits.
+/// `min.insync.replicas=1` that it got from a setting.
 pub const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";
 
 /// Something that a snapshot contains on request. Brokers and topics are always included.
