@@ -116,7 +116,7 @@ fn create(
     let epoch = draft.image().unused_leader_epoch(&topic.name);
     age!(ctx.view.switch => let epoch = LeaderEpoch::AGED);
     // A restored topic recognizes its added partitions by their low epochs.
-    if source.is_none() {
+    if tiering.source.is_none() {
         first_epochs::record_creation(draft, created.id, epoch, created.partitions);
     }
     for (index, replicas) in placed.iter().enumerate() {
