@@ -545,7 +545,7 @@ fn removing_a_topics_minimum_does_not_expose_an_unchosen_one() {
             &mut world,
             Resource::topic(name),
             true,
-            ("retention.ms", set("1")),
+            ("retention.ms", set("-1")),
         );
         assert_eq!(min_isr(&world, name), expected);
         alter(&mut world, Resource::topic(name), false, delete());
