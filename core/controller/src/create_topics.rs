@@ -97,22 +97,7 @@ fn create(
         name: topic.name.as_str().into(),
         topic_id: created.id,
     }));
-    // The records follow the order of the request.
-    for config in &topic.configs {
-        let name = &config.0;
-        let value = configs.get(name);
-        draft.push(MetadataRecord::Config(ConfigRecord {
-            resource_type: resource_type::TOPIC,
-            resource_name: topic.name.as_str().into(),
-            name: name.as_str().into(),
-            value: value.map(|value| value.as_str().into()),
-        }));
-    }
-    let elr = draft.image().feature(ELR_VERSION) > 0;
-    if elr && configs.contains_key("min.insync.replicas") {
-        let topic_name = topic.name.as_str().into();
-        draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
-    }
+    push_configs(draft, topic, &configs);
     let epoch = draft.image().unused_leader_epoch(&topic.name);
     age!(ctx.view.switch => let epoch = LeaderEpoch::AGED);
     // A restored topic recognizes its added partitions by their low epochs.
@@ -133,6 +118,25 @@ fn create(
         choices::set_origin(draft, created.id, Some(origin));
     }
     Ok(created)
+}
+
+fn push_configs(draft: &mut Draft, topic: &NewTopic, configs: &BTreeMap<String, String>) {
+    // The records follow the order of the request.
+    for config in &topic.configs {
+        let name = &config.0;
+        let value = configs.get(name);
+        draft.push(MetadataRecord::Config(ConfigRecord {
+            resource_type: resource_type::TOPIC,
+            resource_name: topic.name.as_str().into(),
+            name: name.as_str().into(),
+            value: value.map(|value| value.as_str().into()),
+        }));
+    }
+    let elr = draft.image().feature(ELR_VERSION) > 0;
+    if elr && configs.contains_key("min.insync.replicas") {
+        let topic_name = topic.name.as_str().into();
+        draft.push(MetadataRecord::ClearElr(ClearElrRecord { topic_name }));
+    }
 }
 
 fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
