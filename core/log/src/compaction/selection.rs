@@ -63,7 +63,7 @@ impl Log {
             // Finding out takes a pass over the log, which is worthwhile only for a deadline.
             Tombstones::Unknown => self.config.max_compaction_lag_ms < i64::MAX,
             Tombstones::Absent => false,
-            Tombstones::DueAt(at) => 0 <= now.without_gap().age_ms(at),
+            Tombstones::DueAt(at) => 0 <= self.compaction_time(now).age_ms(at),
         };
         let cleaned = self.compaction.cleaned.0;
         let has_range = self.segments.range(..cleaned).next().is_some();
@@ -122,6 +122,15 @@ impl Log {
     }
 
     /// The offset below which the log may be compacted now.
+    /// A consumer may have been off during a long gap too, and still needs the tombstones. Only an
+    /// erasure deadline takes precedence.
+    fn compaction_time(&self, now: Now) -> Now {
+        match self.config.max_compaction_lag_ms {
+            i64::MAX => now,
+            _ => now.without_gap(),
+        }
+    }
+
     fn cleanable_end(&self, now: Now) -> Option<i64> {
         if !self.can_start_compaction() {
             return None;
@@ -131,10 +140,7 @@ impl Log {
         let bound = bound.min(self.high_watermark).min(self.recovery_point());
         let active = self.active().map(|active| active.base)?;
         let lag = self.config.min_compaction_lag_ms;
-        let now = match self.config.max_compaction_lag_ms {
-            i64::MAX => now,
-            _ => now.without_gap(),
-        };
+        let now = self.compaction_time(now);
         let mut upto = i64::MIN;
         for (_, segment) in self.segments.range(..active) {
             let is_young = lag > 0 && now.age_ms(segment.arrival.timestamp(now)) < lag;
@@ -190,7 +196,7 @@ impl Log {
         let epochs = self.epochs.known().entries().iter();
         let later_epochs = epochs.filter(|(epoch, _)| epoch.0 > 0);
         let rules = CleaningRules {
-            now: now.without_gap(),
+            now: self.compaction_time(now),
             delete_retention_ms: self.config.delete_retention_ms,
             max_message_bytes: self.config.max_message_bytes,
             deletions,

@@ -78,9 +78,9 @@ impl Downtime {
         let left_hours = left_ms.unsigned_abs().div_ceil(HOUR_MS.unsigned_abs());
         let text = format!(
             "holding back deletions by age: this node has not run for {gap_hours} hours, or its \
-             clock is that far ahead. Within {left_hours} h, the gap will count as age, and \
-             retention will delete the records, group offsets and producer ids that have expired. \
-             Check the clock. To keep them, raise the topics' retention.ms and start the consumers"
+             clock is that far ahead. Within {left_hours} h, even if the node is stopped meanwhile, \
+             the gap will count as age, and retention will delete what has expired. Check the \
+             clock. To keep the records, raise the topics' retention.ms and start the consumers"
         );
         fx.note(Level::Warn, text);
     }
