@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{Args, Subcommand};
 use ottla_client::admin::{
     CreatePartitions, CreateTopic, CreateTopics, DeleteRecords, DeleteTopics, DescribeCluster,
-    DescribeConfigs, DescribeTopics, PartitionOffset, Resource, TopicDescription,
+    DescribeConfigs, DescribeTopics, ListTopics, PartitionOffset, Resource, TopicDescription,
 };
 use ottla_client::{Blocking, ErrorCode, TopicPartition};
+use ottla_formats::dead_letters;
 use ottla_formats::state_topics::{PROTECTION, is_state_topic};
 use ottla_machine::CollectBTree;
 use ottla_operations::records::Position;
@@ -307,6 +308,23 @@ fn protection_notice(action: &str, topic: &str) -> String {
     format!("cannot {action} topic {topic}: the cluster protects it while {PROTECTION} is true")
 }
 
+/// Dead letters outlive their source topic, but its name still decides who may read them.
+fn warn_about_dead_letters(deleted: &BTreeMap<String, TopicDescription>, cx: &Context) -> Result {
+    for topic in cx.run(ListTopics { internal: false })? {
+        if let Some(source) = dead_letters::source_topic(&topic.name)
+            && deleted.contains_key(source)
+            && !deleted.contains_key(&topic.name)
+        {
+            cx.out.warn(format!(
+                "topic {} keeps the dead letters of {source}, and the readers of a new topic with \
+                 that name can read them; delete it too unless you need them",
+                topic.name
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) -> Result {
     let mut found = cx.run(DescribeTopics { topics })?;
     let is_missing = |it: &ottla_client::Error| it.is(ErrorCode::UnknownTopicOrPartition);
@@ -330,6 +348,7 @@ fn delete(topics: Vec<String>, if_exists: bool, confirm: Confirm, cx: &Context) 
         return Ok(());
     }
     warn_about_state(found.keys(), cx);
+    warn_about_dead_letters(&found, cx)?;
     // In a real run, the controller rejects these topics.
     if confirm.dry_run {
         for (topic, _) in found.extract_if(.., |topic, _| is_protected(topic, cx)) {

@@ -266,8 +266,9 @@ impl Generator<'_> {
         } else if self.stream.one_in(4) {
             set("errors.deadletterqueue.topic.name", &"");
         }
-        if self.stream.one_in(4) {
-            set("errors.deadletterqueue.copy.record.enable", &false);
+        if self.stream.coin() {
+            let copies = !self.stream.one_in(3);
+            set("errors.deadletterqueue.copy.record.enable", &copies);
         }
         let has_backoff = self.stream.coin();
         let first_ms = self.stream.size(10, 300);

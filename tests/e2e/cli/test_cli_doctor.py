@@ -187,6 +187,7 @@ def test_dead_letter_is_reported_and_runs_again_with_its_bytes(cli: Cli, broker:
     finally:
         worker.close()
     assert "dead-letters" not in problems(cli)
+    assert letters in cli.run("topic", "delete", "jobs", "--dry-run").stderr
 
 
 def test_stuck_group_names_the_member_and_the_transaction(cli: Cli, broker: Broker) -> None:

@@ -44,7 +44,9 @@ def test_state_survives_pruning_and_the_loss_of_each_node(cluster: Cluster) -> N
     cluster.drain(cluster.write(10))
 
 
-@pytest.mark.parametrize(("configs", "topic"), [({}, f"ottla-dlq.{TOPIC}.{GROUP}"), ({"errors.deadletterqueue.topic.name": "dlq.jobs"}, "dlq.jobs")])
+@pytest.mark.parametrize(("configs", "topic"), [
+    ({}, f"ottla-dlq.{TOPIC}.{GROUP}"),
+    ({"errors.deadletterqueue.topic.name": "dlq.jobs", "errors.deadletterqueue.copy.record.enable": "true"}, "dlq.jobs")])
 def test_rejected_and_exhausted_records_become_dead_letters(cluster: Cluster, configs: dict[str, str], topic: str) -> None:
     cluster.configure_group({**configs, "share.delivery.count.limit": "2"})
 

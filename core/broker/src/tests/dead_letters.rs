@@ -24,6 +24,12 @@ use crate::request::pending_request::RequestId;
 type Shown = (String, Option<usize>);
 
 impl Harness {
+    fn with_copies() -> Harness {
+        let mut harness = Harness::with_dead_letters();
+        harness.set_dlq(GROUP, "g", "copy.record.enable", "true");
+        harness
+    }
+
     /// Group "g" consumes "t", and broker 2 leads its dead-letter topic.
     fn with_dead_letters() -> Harness {
         let mut harness = Harness::new();
@@ -150,7 +156,6 @@ impl Harness {
 #[test]
 fn requests_share_a_batch_and_end_after_its_acknowledgement() {
     let mut harness = Harness::with_dead_letters();
-    harness.set_dlq(GROUP, "g", "copy.record.enable", "false");
     harness.reject(9..10, Cause::DeliveryLimit);
     harness.reject(4..6, Cause::Rejected);
     harness.reject(5..6, Cause::Rejected);
@@ -190,7 +195,7 @@ fn large_range_takes_several_batches() {
 
 #[test]
 fn copies_fit_the_topics_size_limit_and_offsets_without_records_are_skipped() {
-    let mut harness = Harness::with_dead_letters();
+    let mut harness = Harness::with_copies();
     harness.set_config(TOPIC, "dlq.t", "max.message.bytes", "1000");
     harness.reject(0..5, Cause::Rejected);
     for (values, next, expected) in [
@@ -208,7 +213,7 @@ fn copies_fit_the_topics_size_limit_and_offsets_without_records_are_skipped() {
 
 #[test]
 fn record_that_is_too_large_waits_until_its_topic_accepts_it() {
-    let mut harness = Harness::with_dead_letters();
+    let mut harness = Harness::with_copies();
     harness.set_config(TOPIC, "dlq.t", "max.message.bytes", "1000");
     harness.reject(0..2, Cause::Rejected);
     harness.start_round(0);
@@ -231,7 +236,7 @@ fn record_that_is_too_large_waits_until_its_topic_accepts_it() {
 
 #[test]
 fn unreadable_record_waits_without_a_time_limit() {
-    let mut harness = Harness::with_dead_letters();
+    let mut harness = Harness::with_copies();
     harness.reject(0..1, Cause::Rejected);
     let corrupt = Extracted {
         omitted: vec![Offset(0)..Offset(1)],
@@ -283,6 +288,17 @@ fn missing_topic_is_created_if_the_cluster_allows_it() {
 }
 
 #[test]
+fn automatic_topic_has_at_least_the_replicas_of_its_source() {
+    let mut harness = Harness::with(&[("default.replication.factor", "1")]);
+    harness.topic_on(&[1, 2, 3], "t", 4);
+    harness.reject(0..1, Cause::Rejected);
+    harness.start_round(0);
+    let requested = format!("{:?}", harness.front.context.requests);
+    assert!(requested.contains("ottla-dlq.t.g"), "{requested}");
+    assert!(requested.contains("replication_factor: 3"), "{requested}");
+}
+
+#[test]
 fn failing_topic_is_retried_until_it_accepts_the_dead_letters() {
     let mut harness = Harness::with_dead_letters();
     harness.reject(0..1, Cause::Rejected);
@@ -302,7 +318,6 @@ fn failing_topic_is_retried_until_it_accepts_the_dead_letters() {
 #[test]
 fn offsets_without_records_get_no_dead_letters_even_without_copies() {
     let mut harness = Harness::with_dead_letters();
-    harness.set_dlq(GROUP, "g", "copy.record.enable", "false");
     harness.reject(0..3, Cause::Rejected);
     harness.start_round(0);
     harness.extracted(&[], 3);

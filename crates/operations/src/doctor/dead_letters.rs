@@ -23,7 +23,15 @@ pub(super) fn stored(now: &Snapshot) -> Option<Finding> {
     let first = *topics.keys().next()?;
     let total: i64 = topics.values().sum();
     let title = format!("Queues have left {}", count(total, "dead letter"));
-    let evidence = (topics.iter()).map(|(topic, letters)| format!("{topic} has {letters}"));
+    let evidence = topics.iter().map(|(topic, letters)| {
+        match dead_letters::source_topic(topic).filter(|it| !now.topics.contains_key(*it)) {
+            Some(source) => format!(
+                "{topic} has {letters}; {source} was deleted, and the readers of a new topic with \
+                 that name could read them"
+            ),
+            None => format!("{topic} has {letters}"),
+        }
+    });
     let finding = Finding::new(Warning, "dead-letters", title)
         .because_of(evidence)
         .advise(

@@ -2,7 +2,7 @@
 //!
 //! - A rejected or exhausted record is archived only after its dead letter is committed, unless its
 //!   group has turned dead letters off or the log may no longer have it.
-//! - That dead letter has the record, unless the group has turned copies off.
+//! - In an automatic topic, it has the record, unless the group has turned copies off.
 //! - Only a record that was stored as Archiving gets a dead letter, and a copy has its value. An
 //!   offset that never had a record gets none.
 
@@ -85,9 +85,10 @@ impl DeadLetters {
             .records
             .get(&offset)
             .is_some_and(|it| it.id.is_some());
+        let must_copy = config(TOPIC_NAME).is_none() && config(COPIES_RECORDS) != Some("false");
         match self.committed.get(&origin) {
             None => Err(format!("offset {offset} is archived without a dead letter")),
-            Some(false) if has_id && config(COPIES_RECORDS) != Some("false") => Err(format!(
+            Some(false) if has_id && must_copy => Err(format!(
                 "the dead letter of offset {offset} lacks its record"
             )),
             Some(_) => Ok(()),

@@ -11,8 +11,9 @@ pub(super) const KEYS: &[Definition] = keys! { Group
         => "The heartbeat interval that a consumer group's members are given.";
     "consumer.session.timeout.ms" Int "45000" [1..] Medium dynamic
         => "A consumer group's member is removed after this long without a heartbeat.";
-    "errors.deadletterqueue.copy.record.enable" Boolean "true" any Medium dynamic
-        => "Whether a dead letter has the key, value and headers of the original record.";
+    "errors.deadletterqueue.copy.record.enable" Boolean null any Medium dynamic
+        => "Whether a dead letter has the key, value and headers of the original record. If it \
+            is not set, only those in automatic topics do.";
     "errors.deadletterqueue.topic.name" String null any Medium dynamic
         => "The topic for a share group's rejected and exhausted records. If it is not set, each \
             topic that the group reads gets an automatic one. If it is empty, those records are \

@@ -60,7 +60,13 @@ pub(super) fn resolve(
     let name = new_topic.name.clone();
     let invalid = |why: &str| format!("topic {} {why}", quoted(&name));
     let Some(topic) = image.topic_named(&name) else {
-        create(context, now, new_topic);
+        let source = image.partition(source.topic_id, source.index);
+        create(
+            context,
+            now,
+            new_topic,
+            source.map_or(1, |it| it.replication_factor()),
+        );
         return Err(invalid("could not be created"));
     };
     let of_topic = cluster::layers(context, Some(&name));
@@ -78,7 +84,11 @@ pub(super) fn resolve(
         },
         leader: partition.leader,
         max_bytes: usize::try_from(of_topic.integer("max.message.bytes")).unwrap_or(0),
-        copies_records: of_group.is(COPIES_RECORDS),
+        copies_records: match of_group.text(COPIES_RECORDS) {
+            Some(_) => of_group.is(COPIES_RECORDS),
+            // A named topic has its own readers, so somebody has to choose to show them records.
+            None => dead_letters::is_automatic(&name),
+        },
     }))
 }
 
@@ -118,8 +128,11 @@ fn named_topic(context: &RequestContext, name: &str) -> Result<NewTopic, String>
     Ok(topic)
 }
 
-fn create(context: &mut RequestContext, now: Now, mut topic: NewTopic) {
-    topic.replication_factor = context.config.default_replication_factor.unwrap_or(-1);
+fn create(context: &mut RequestContext, now: Now, mut topic: NewTopic, source_replicas: usize) {
+    // A low default must not leave a record on fewer disks than its producer chose.
+    let least = i16::try_from(source_replicas).unwrap_or(i16::MAX);
+    let default = context.config.default_replication_factor;
+    topic.replication_factor = default.map_or(-1, |it| it.max(least));
     topic.add_missing_configs(&dead_letters::CONFIGS);
     let key = ApiKey::CreateTopics;
     let call = own_call(now.mono, key, ReplyTarget::Internal, Bytes::new());
