@@ -385,6 +385,10 @@ pub struct Serve {
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
 
+    /// Ignored with a warning, like the removed setting
+    #[arg(long, hide = true)]
+    pub http_avro_json: bool,
+
     /// Serve the registry, the HTTP API and the metrics without TLS, for a proxy that terminates it
     #[arg(long)]
     pub http_plaintext: bool,

@@ -96,7 +96,7 @@ pub fn key(name: &str) -> Option<String> {
     match own.as_str() {
         // This names the file, which has been read already.
         "config" => None,
-        name if OWN.contains(&name) => Some(own),
+        name if OWN.contains(&name) || removed(name).is_some() => Some(own),
         _ => Some(dotted(&rest)),
     }
 }

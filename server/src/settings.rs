@@ -152,6 +152,7 @@ fn add_flags(settings: &mut Settings, flags: &Serve) -> Result<(), Misuse> {
             flags.schema_registry_client_config.clone(),
         ),
         ("--http", flags.http.clone()),
+        ("--http-avro-json", switch(flags.http_avro_json)),
         ("--http-plaintext", switch(flags.http_plaintext)),
         ("--log", flags.log.clone()),
     ];
@@ -202,6 +203,22 @@ mod tests {
             name: name.to_owned(),
             bytes: text.as_bytes().to_vec(),
         }
+    }
+
+    #[test]
+    fn removed_flag_and_its_variable_become_a_removed_setting() {
+        let flags = Serve {
+            http_avro_json: true,
+            ..Serve::default()
+        };
+        let variables = variables(&[("OTTLA_HTTP_AVRO_JSON", "true")]);
+        for settings in [
+            gather(&flags, &[], None),
+            gather(&Serve::default(), &variables, None),
+        ] {
+            assert_eq!(settings.unwrap().value("http-avro-json"), Some("true"));
+        }
+        assert!(ottla_metadata::config::removed("http-avro-json").is_some());
     }
 
     #[test]

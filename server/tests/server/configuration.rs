@@ -224,6 +224,7 @@ fn removed_ottla_settings_are_ignored_with_a_warning() {
     for line in [
         "produce.batch.validation=strict",
         "log.verify.on.fetch=true",
+        "http-avro-json=true",
     ] {
         let warnings = properties(line, &[]).unwrap().warnings;
         let advice = "(server.properties line 1), removed after Ottla 0.4.0: delete it";

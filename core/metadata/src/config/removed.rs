@@ -40,6 +40,11 @@ const REMOVED: &[(&str, &str, &str)] = &[
     ("eligible.leader.replicas.enable", "in Kafka 4.0", DELETE),
     ("group.coordinator.new.enable", "in Kafka 4.0", DELETE),
     (
+        "http-avro-json",
+        "after Ottla 0.4.0",
+        "delete it; the HTTP API always reads Avro's JSON encoding",
+    ),
+    (
         "inter.broker.protocol.version",
         "in Kafka 4.0",
         "delete it; the metadata.version feature replaces it",
