@@ -34,10 +34,10 @@ SECRET = avro({"name": "salary", "type": "long"}, name="Salary")
 VERSIONS = [
     ("customers-value", avro(ID, name="Customer")),
     ("customers-value", avro(ID, {"name": "salary", "type": "long", "default": 0}, name="Customer")),
-    ("common-types", avro(ID, name="Common")),
+    ("common.Common", avro(ID, name="Common")),
     *((subject, ORDER) for subject in ("orders-value", "orders-Order", "Order", "payroll-key")),
-    *((subject, SECRET) for subject in ("payroll-value", "payroll-Salary", "planned-value")),
-    ("payroll-Bonus", referring(avro({"name": "common", "type": "Common"}, name="Bonus"), "Common", "common-types")),
+    *((subject, SECRET) for subject in ("payroll-value", "payroll-Salary", "payroll-v2", "payroll-value-v2", "planned-value")),
+    ("payroll-Bonus", referring(avro({"name": "common", "type": "Common"}, name="Bonus"), "Common", "common.Common")),
 ]
 
 
@@ -64,16 +64,16 @@ def user(node: Any, name: str) -> Registry:
 
 def test_listings_have_only_readable_subjects(node: Any) -> None:
     alice, carol = user(node, "alice"), user(node, "carol")
-    readable = ["Order", "common-types", "orders-Order", "orders-value"]
+    readable = ["Order", "common.Common", "orders-Order", "orders-value"]
     assert alice.get("/subjects") == readable and alice.get("/subjects?offset=1&limit=1") == readable[1:2]
     assert [(it["subject"], it.get("aliases")) for it in alice.get("/schemas?aliases=true&deleted=true")] == [(it, None) for it in readable]
     id = alice.get("/subjects/orders-value/versions/1")["id"]
     assert alice.get(f"/schemas/ids/{id}/subjects") == ["Order", "orders-Order", "orders-value"]
     assert not {"subject", "maxId"} & alice.get(f"/schemas/ids/{id}?subject=payroll-key&fetchMaxId=true").keys()
-    assert alice.get("/subjects/common-types/versions/1/referencedby") == []
+    assert alice.get("/subjects/common.Common/versions/1/referencedby") == []
     assert carol.get("/subjects") == carol.get("/schemas") == []
     assert alice.get("/config") and alice.get("/mode")
-    for path in ("/config", "/mode", "/subjects/Order/versions/1", "/subjects/common-types/versions"):
+    for path in ("/config", "/mode", "/subjects/Order/versions/1", "/subjects/common.Common/versions"):
         assert carol.error("GET", path).code == 40301
     assert carol.error("GET", f"/schemas/ids/{id}").code == 40403
 
@@ -87,7 +87,8 @@ def test_listing_audits_no_denial_for_a_topic_that_exists(node: Any) -> None:
     assert "Topic:payroll" not in node.stderr()[before:]
 
 
-@pytest.mark.parametrize(("hidden", "missing"), [("payroll-value", "payday-value"), ("payroll-Salary", "payday-Salary"), ("planned-value", "payday-value")])
+@pytest.mark.parametrize(("hidden", "missing"), [("payroll-value", "payday-value"), ("payroll-Salary", "payday-Salary"), ("planned-value", "payday-value"),
+                                                 ("payroll-v2", "payday-v2"), ("payroll-value-v2", "payday-value-v2")])
 def test_hidden_subject_gets_the_same_response_as_a_missing_one(node: Any, hidden: str, missing: str) -> None:
     bob = user(node, "bob")
 
@@ -140,4 +141,4 @@ def test_serializers_need_only_their_topic(node: Any, authority: Any, strategy: 
 
 def test_reader_of_a_shared_subject_cannot_change_it(node: Any) -> None:
     changed = {"schema": json.dumps(json.loads(VERSIONS[2][1]["schema"]) | {"doc": "new"})}
-    assert user(node, "bob").error("POST", "/subjects/common-types/versions", changed).code == 40301
+    assert user(node, "bob").error("POST", "/subjects/common.Common/versions", changed).code == 40301

@@ -14,27 +14,45 @@ pub fn topic_by_suffix(subject: &str) -> Option<&str> {
     (subject.strip_suffix("-key")).or(subject.strip_suffix("-value"))
 }
 
-/// The topic of `TOPIC-key`, `TOPIC-value` or `TOPIC-RECORD`.
+/// The topic of `TOPIC-key`, `TOPIC-value`, `TOPIC-RECORD` or `TOPIC-ANYTHING`.
 pub fn topic<'a>(state: &State, subject: &'a str) -> Option<&'a str> {
     if let Some(topic) = topic_by_suffix(subject) {
         return Some(topic);
     }
     let (topic, record) = subject.rsplit_once('-')?;
-    let Some(first) = state.versions(subject).next() else {
-        return Some(topic);
-    };
-    let content = &*first.entry.content;
-    // A title can be any text, even one with hyphens.
-    if content.format == Format::Json
-        && let Some(title) = names(content).and_then(|it| it.title)
-        && let Some(rest) = subject.strip_suffix(&title)
-        && (rest.is_empty() || rest.ends_with('-'))
-    {
-        return rest.strip_suffix('-');
-    }
     let record = simple(record);
-    let is_record = record.starts_with(char::is_uppercase) || may_declare(content, record);
-    is_record.then_some(topic)
+    if let Some(first) = state.versions(subject).next() {
+        let content = &*first.entry.content;
+        // A title can be any text, even one with hyphens.
+        if content.format == Format::Json
+            && let Some(title) = names(content).and_then(|it| it.title)
+            && let Some(rest) = subject.strip_suffix(&title)
+            && (rest.is_empty() || rest.ends_with('-'))
+        {
+            return rest.strip_suffix('-');
+        }
+        if may_declare(content, record) {
+            return Some(topic);
+        }
+        // Serializers look up an imported file by its path before any schema references it.
+        if content.format == Format::Protobuf && subject.ends_with(".proto") {
+            return None;
+        }
+    }
+    match record.starts_with(char::is_uppercase) {
+        true => Some(topic),
+        false => topic_by_prefix(subject),
+    }
+}
+
+/// The topic of a subject that no standard strategy names, such as `payments-v2` or
+/// `payments-value-v2`. It is the longest prefix that can name a topic, because a shorter one would
+/// reveal `orders-internal-v2` to the users of `orders`.
+fn topic_by_prefix(subject: &str) -> Option<&str> {
+    let is_of_topic = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    let start = subject.split(|it| !is_of_topic(it)).next()?;
+    let (prefix, _) = start.rsplit_once('-')?;
+    Some(topic_by_suffix(prefix).unwrap_or(prefix)).filter(|it| !it.is_empty())
 }
 
 fn simple(name: &str) -> &str {

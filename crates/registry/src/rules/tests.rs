@@ -225,16 +225,21 @@ fn subject_belongs_to_the_topic_that_a_serializer_derives_it_from() {
             Some("orders"),
         ),
         ("shop.Order", avro("shop.Order"), None),
-        ("common-types", avro("Address"), None),
+        ("payments-v2", avro("A"), Some("payments")),
+        ("payments-events", titled("Event"), Some("payments")),
+        ("payments-schema", proto.clone(), Some("payments")),
+        ("payments-value-v2", avro("A"), Some("payments")),
+        ("payments-eu/a-b", avro("A"), Some("payments")),
+        ("orders-internal-v2", avro("A"), Some("orders-internal")),
+        ("api-key-Token", avro("Token"), Some("api-key")),
+        ("common/my-types", avro("A"), None),
         ("my-types.proto", proto, None),
         ("Order-Created", titled("Order-Created"), None),
     ] {
         let mut registry = Registry::default();
         // Otherwise a missing subject would get another response than a hidden one.
-        assert_eq!(
-            owner::topic(&registry.state, subject).is_some(),
-            subject.contains('-')
-        );
+        let is_hidden_while_missing = owner::topic(&registry.state, subject).is_some();
+        assert!(is_hidden_while_missing || topic.is_none(), "{subject}");
         registry.register(subject, schema).unwrap();
         assert_eq!(owner::topic(&registry.state, subject), topic, "{subject}");
     }
