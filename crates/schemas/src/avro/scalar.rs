@@ -93,6 +93,13 @@ fn json_bytes(of: &Type, text: &str, value: &Value) -> Result<Vec<u8>, Error> {
     let decimal = match of.logical {
         // The text of a UUID has 36 characters, so it cannot be taken for the bytes.
         Some(Logical::Uuid) if bytes.len() != 16 => return Ok(value.to_uuid()?.into()),
+        Some(Logical::Decimal { scale, .. }) if is_decimal_text(text, scale) => {
+            return Err(Error::new(format!(
+                "in Avro's JSON encoding, a string has a decimal's bytes, but {} looks like its \
+                 text: send a number without quotes",
+                value.describe()
+            )));
+        }
         Some(Logical::Decimal { precision, scale }) => Decimal::from_bytes(&bytes, scale as i64)
             .and_then(|it| it.fitted(precision, scale))
             .map(drop),
@@ -106,6 +113,17 @@ fn json_bytes(of: &Type, text: &str, value: &Value) -> Result<Vec<u8>, Error> {
             value.describe()
         ))
     })
+}
+
+/// Whether a string is a number with a fraction, and too long to be one by chance. Of all values
+/// with five bytes, about 3 in 100 million spell one. Shorter ones, such as `1.5`, are plausible.
+fn is_decimal_text(text: &str, scale: usize) -> bool {
+    let is_digits = |it: &str| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit());
+    let parts = text.strip_prefix('-').unwrap_or(text).split_once('.');
+    5 <= text.len()
+        && parts.is_some_and(|(whole, fraction)| {
+            is_digits(whole) && is_digits(fraction) && fraction.len() <= scale
+        })
 }
 
 /// Encodes a default from a schema. Defaults ignore logical types, and have one character for each
