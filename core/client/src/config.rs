@@ -72,6 +72,8 @@ pub(crate) enum Reset {
     Default,
     Earliest,
     Latest,
+    /// Start at the end, and report an offset that is out of range.
+    LatestOnce,
     None,
 }
 
@@ -291,6 +293,7 @@ impl<'a> Values<'a> {
         let resets = [
             ("earliest", Reset::Earliest),
             ("latest", Reset::Latest),
+            ("latest_once", Reset::LatestOnce),
             ("none", Reset::None),
             ("error", Reset::None),
             ("smallest", Reset::Earliest),

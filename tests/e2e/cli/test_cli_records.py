@@ -141,6 +141,17 @@ def test_consumer_fails_when_a_deletion_overtakes_it(cli: Cli, name: str) -> Non
     assert consumer.returncode == 1 and f"offsets {len(printed.splitlines())} to 38" in error.decode()
 
 
+@pytest.mark.parametrize("start", ["start", "end"])
+def test_group_fails_when_a_deletion_overtakes_it(cli: Cli, name: str, start: str) -> None:
+    cli("produce", name, stdin=f"{'x' * 500_000}\n" * 40)
+    cli("consume", name, "--group", name, "--count", 1)
+    with cli.start("consume", name, "--group", name, "--from", start, "--until", "end", "--format", "%o %s\\n", "-X", "buffer.memory=2000000") as consumer:
+        assert consumer.stdout.read(1) == b"1"
+        cli("topic", "trim", name, "--before", 39, "--yes")
+        _, error = consumer.communicate(timeout=120)
+    assert consumer.returncode == 1 and f"to 38 of {name}-0" in error.decode()
+
+
 def test_follower_reports_a_recreated_topic_and_reads_it_from_its_start(cli: Cli, name: str) -> None:
     cli("produce", name, stdin="old\n")
     with cli.start("consume", name, "--count", 3) as consumer:

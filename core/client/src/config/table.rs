@@ -71,7 +71,7 @@ pub const SETTINGS: &[Setting] = settings! {
     "consumer" "enable.auto.commit" "true" "Whether finished records are committed periodically, on revocation and on close."
     "consumer" "enable.auto.offset.store" "true" "With `false`, a record is finished only when the application calls `mark_done` for it, in any order."
     "consumer" "auto.commit.interval.ms" "5000" "The interval between automatic commits."
-    "consumer" "auto.offset.reset" "" "`earliest`, `latest` or `none`. If it is not set, a new group starts at the earliest offset, and an offset out of range is an error."
+    "consumer" "auto.offset.reset" "" "`earliest`, `latest` or `none`. If it is not set, a new group starts at the earliest offset, and an offset out of range is an error. `latest_once` reports that error too, but starts at the end."
     "consumer" "isolation.level" "read_committed" "`read_uncommitted` also returns the records of open and aborted transactions."
     "consumer" "fetch.min.bytes" "1" "The broker waits for this much data before it responds."
     "consumer" "fetch.max.wait.ms" "500" "The longest that the broker waits for `fetch.min.bytes`."

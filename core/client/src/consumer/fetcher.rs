@@ -530,7 +530,7 @@ fn on_invalid_offset(
             Start::Earliest,
         ),
     };
-    if matches!(cx.config.consumer.reset, Reset::Default | Reset::None) {
+    if !matches!(cx.config.consumer.reset, Reset::Earliest | Reset::Latest) {
         let advice = "records may have been deleted before they were read; seek to another position, or set auto.offset.reset";
         let error = Error::kafka(&problem, ErrorCode::OffsetOutOfRange.code(), Some(advice));
         fail(cx, assignment, slot, error);

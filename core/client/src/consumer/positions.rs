@@ -245,7 +245,7 @@ fn reset(cx: &Context<'_>, partition: &mut Partition) -> Result<(), Error> {
     partition.start = Some(match cx.config.consumer.reset {
         _ if topic.is_some_and(|it| it.is_recreated) => Start::Earliest,
         Reset::Default | Reset::Earliest => Start::Earliest,
-        Reset::Latest => Start::Latest,
+        Reset::Latest | Reset::LatestOnce => Start::Latest,
         Reset::None => {
             let id = &partition.id;
             let why = format!(

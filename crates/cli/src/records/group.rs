@@ -76,9 +76,9 @@ pub(super) fn consume(
         None => None,
     };
     check_offsets(group, query, cx)?;
-    // The default also starts at the earliest offset, but fails at one that has been deleted.
+    // Unlike `latest` and `earliest`, these fail at an offset that has been deleted.
     let reset = if query.from == Position::End {
-        "latest"
+        "latest_once"
     } else {
         ""
     };
