@@ -114,7 +114,8 @@ def test_statements_run_with_the_rights_of_their_caller(secured: Broker, authori
 
         for stranger in caller(None), caller(("alice", "wrong")):
             assert failure(stranger, "POST", "/query", {"sql": "SELECT 1"}).status == failure(stranger, "GET", "/queries").status == 401
-        assert caller(None).get("/health") == "ok\n" and caller(None).metric("rows_committed_total") == {"COPY": 1}
+            assert failure(stranger, "GET", "/metrics").status == 401
+        assert caller(None).get("/health") == "ok\n" and bob.metric("rows_committed_total") == {"COPY": 1}
 
         bob.run("DROP TABLE copy")
         wait_until(lambda: not service.state_topics(), "the state to be deleted", pause=0.1)

@@ -115,7 +115,11 @@ impl Service for Routes {
         match (&request.method, &request.path()[..]) {
             (&Method::POST, ["query"]) => self.query(request).await,
             (&Method::GET, ["queries"]) => self.queries(request).await,
-            (_, ["query" | "queries"]) | (&Method::POST, ["metrics" | "health"]) => {
+            (&Method::GET, ["metrics"]) => {
+                let page = metrics::page(&self.worker.reports.all());
+                Ok(complete(StatusCode::OK, metrics::CONTENT_TYPE, page))
+            }
+            (_, ["query" | "queries" | "metrics"]) | (&Method::POST, ["health"]) => {
                 Err(request.method_not_allowed())
             }
             _ => Err(request.not_found()),
@@ -125,10 +129,6 @@ impl Service for Routes {
     fn respond_public(&self, path: &str) -> Option<Response> {
         let reports = &self.worker.reports;
         Some(match path {
-            "/metrics" => {
-                let page = metrics::page(&reports.all());
-                complete(StatusCode::OK, metrics::CONTENT_TYPE, page)
-            }
             "/health" if reports.problem().is_none() => complete(StatusCode::OK, TEXT, "ok\n"),
             "/health" => {
                 let why = "the worker cannot follow the catalog or its group: see its log\n";
