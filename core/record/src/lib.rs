@@ -66,6 +66,5 @@ pub use header::{
 pub use malformed::Malformed;
 pub use records::{Headers, Record, RecordHeader, Records, RecordsIter};
 pub use rewrite::{
-    clear_timestamp_type_bit, recompress, restamp_append_time, set_max_timestamp, set_producer,
-    stamp,
+    clear_broker_bits, recompress, restamp_append_time, set_max_timestamp, set_producer, stamp,
 };

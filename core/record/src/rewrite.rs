@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 
 use crate::compression::compress_within;
 use crate::header::{
-    APPEND_TIME_BIT, ATTRIBUTES_AT, CODEC_MASK, CRC_AT, EPOCH_AT, HEADER_LEN, LENGTH_END,
-    MAX_TIMESTAMP_AT, PRODUCER_ID_AT,
+    APPEND_TIME_BIT, ATTRIBUTES_AT, CODEC_MASK, CRC_AT, DELETE_HORIZON_BIT, EPOCH_AT, HEADER_LEN,
+    LENGTH_END, MAX_TIMESTAMP_AT, PRODUCER_ID_AT,
 };
 use crate::{Batch, Compression, Malformed, crc32c, decompress};
 
@@ -36,11 +36,13 @@ pub fn restamp_append_time(batch: &[u8], now_ms: i64) -> Vec<u8> {
     out
 }
 
-/// Returns a copy of the batch with the timestamp type bit cleared, for a topic that uses
-/// `CreateTime`.
-pub fn clear_timestamp_type_bit(batch: &[u8]) -> Vec<u8> {
+/// Returns a copy of the batch without the attributes that only a broker may set: the timestamp
+/// type and the delete horizon.
+pub fn clear_broker_bits(batch: &[u8]) -> Vec<u8> {
     let mut out = owned(batch);
-    put_attributes(&mut out, |attributes| attributes & !APPEND_TIME_BIT);
+    put_attributes(&mut out, |attributes| {
+        attributes & !(APPEND_TIME_BIT | DELETE_HORIZON_BIT)
+    });
     seal(&mut out);
     out
 }

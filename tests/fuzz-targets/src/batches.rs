@@ -1,8 +1,8 @@
 //! Fuzz targets for record batches and their compression codecs.
 
 use ottla_record::{
-    Batch, Batches, Compression, clear_timestamp_type_bit, decompress, recompress,
-    restamp_append_time, stamp,
+    Batch, Batches, Compression, clear_broker_bits, decompress, recompress, restamp_append_time,
+    stamp,
 };
 
 use crate::Chooser;
@@ -53,7 +53,7 @@ fn check_batch(batch: &Batch<'_>) {
     for changed in [
         moved,
         restamp_append_time(batch.bytes(), 1_700_000_000_000),
-        clear_timestamp_type_bit(batch.bytes()),
+        clear_broker_bits(batch.bytes()),
     ] {
         let changed = Batch::parse(&changed).expect("the rewritten batch parses");
         assert!(changed.crc_is_right(), "wrong CRC after a rewrite");

@@ -19,8 +19,8 @@
 use bytes::Bytes;
 use ottla_machine::WallMs;
 use ottla_record::{
-    Batch, Compression, Header, Malformed, NO_TIMESTAMP, Survey, TimestampType,
-    clear_timestamp_type_bit, is_portable, recompress, restamp_append_time, set_max_timestamp,
+    Batch, Compression, Header, Malformed, NO_TIMESTAMP, Survey, TimestampType, clear_broker_bits,
+    is_portable, recompress, restamp_append_time, set_max_timestamp,
 };
 
 use super::copies;
@@ -50,10 +50,10 @@ fn cost(header: &Header) -> usize {
     (header.size()).saturating_add(records.saturating_mul(RECORD_COST_BYTES))
 }
 
-/// The maximum decompressed size of a batch. Records that the topic would accept uncompressed are
-/// no bomb, however well they compress.
-fn records_limit(config: &LogConfig, batch: &Batch<'_>) -> usize {
-    decompression_limit(batch.bytes().len()).max(most_bytes(config))
+/// The maximum decompressed size of a batch. No setting raises it, because lookups by time and
+/// dead letters read the stored batch within the same limit.
+fn records_limit(batch: &Batch<'_>) -> usize {
+    decompression_limit(batch.bytes().len())
 }
 
 /// Validates one batch.
@@ -77,19 +77,22 @@ pub(crate) fn validate(
     }
     let batch = one_batch(&records)?;
     check_header(config, &batch, origin)?;
-    // Only the broker may set this bit, which would hide the records' timestamps from the survey.
-    let records = match batch.header().timestamp_type() {
-        TimestampType::LogAppendTime => clear_timestamp_type_bit(&records).into(),
-        TimestampType::CreateTime => records,
+    // Only the broker may set these bits. One would hide the records' timestamps from the survey,
+    // and the other would let tombstones expire before `delete.retention.ms`.
+    let has_append_time = batch.header().timestamp_type() == TimestampType::LogAppendTime;
+    let records = match has_append_time || batch.header().has_delete_horizon() {
+        true => clear_broker_bits(&records).into(),
+        false => records,
     };
     let batch = one_batch(&records)?;
-    let survey = batch.survey(records_limit(config, &batch));
+    let survey = batch.survey(records_limit(&batch));
     let survey = survey.map_err(malformed)?;
     if !config.append_time {
         check_times(config, now, &batch, &survey)?;
+        check_base_timestamp(config, now, batch.header())?;
     }
     if config.compact {
-        check_keys(config, &batch, &survey)?;
+        check_keys(&batch, &survey)?;
     }
     let rewritten = rewrite(config, now, &batch, &survey)?;
     let records = rewritten.map_or(records, Bytes::from);
@@ -184,7 +187,7 @@ fn check_times(
     {
         return Ok(());
     }
-    let errors = offenders(config, batch, |record| {
+    let errors = offenders(batch, |record| {
         let timestamp = header.timestamp_of(record);
         out(timestamp).then(|| message(timestamp))
     })?;
@@ -200,15 +203,31 @@ fn check_times(
     })
 }
 
-fn check_keys(
+/// The base timestamp need not be any record's, but it counts towards the segment's newest one.
+fn check_base_timestamp(
     config: &LogConfig,
-    batch: &Batch<'_>,
-    survey: &Survey,
+    now: WallMs,
+    header: &Header,
 ) -> Result<(), AppendRejection> {
+    let latest = now.0.saturating_add(config.timestamp_after_max_ms);
+    if header.base_timestamp <= latest {
+        return Ok(());
+    }
+    Err(AppendRejection::new(
+        RejectionKind::InvalidTimestamp,
+        format!(
+            "the batch's base timestamp {} is after {latest}, the limit set by \
+             message.timestamp.after.max.ms; use the first record's timestamp as the base",
+            header.base_timestamp
+        ),
+    ))
+}
+
+fn check_keys(batch: &Batch<'_>, survey: &Survey) -> Result<(), AppendRejection> {
     if survey.first_without_key.is_none() {
         return Ok(());
     }
-    let errors = offenders(config, batch, |record| {
+    let errors = offenders(batch, |record| {
         let message = || Some("a record in a compacted topic must have a key".to_owned());
         record.key.is_none().then(message)
     })?;
@@ -224,11 +243,10 @@ fn check_keys(
 
 /// Returns the index and error message of the first few records that `fault_of` rejects.
 fn offenders(
-    config: &LogConfig,
     batch: &Batch<'_>,
     fault_of: impl Fn(&ottla_record::Record<'_>) -> Option<Option<String>>,
 ) -> Result<Vec<(i32, Option<String>)>, AppendRejection> {
-    let records = batch.records(records_limit(config, batch));
+    let records = batch.records(records_limit(batch));
     let records = records.map_err(malformed)?;
     let mut errors = Vec::new();
     for record in &records {
@@ -272,10 +290,10 @@ fn recompressed(
     if wanted == codec && is_portable(codec, batch.payload(), survey.unpacked) {
         return Ok(None);
     }
-    let limit = records_limit(config, batch);
+    let limit = records_limit(batch);
     let again = recompress(batch, wanted, level, limit, most_bytes(config))?;
     // The stored batch must also decompress within its own limit.
-    if records_limit(config, &Batch::parse(&again)?) < survey.unpacked {
+    if records_limit(&Batch::parse(&again)?) < survey.unpacked {
         return Err(Malformed::TooLarge);
     }
     Ok(Some(again))

@@ -1,7 +1,7 @@
 //! Validation of produced batches, and the error for each kind of invalid batch.
 
 use bytes::Bytes;
-use ottla_log::{AppendRejection, LogConfig, LogProduct, Origin, Prepared, RejectionKind};
+use ottla_log::{AppendRejection, LogConfig, LogJob, LogProduct, Origin, Prepared, RejectionKind};
 use ottla_machine::{Job, LeaderEpoch};
 use ottla_record::{
     Batch, Builder, BuilderSettings, Compression, HEADER_LEN, TimestampType, compress, crc32c,
@@ -393,20 +393,57 @@ fn missing_or_old_max_timestamp_is_computed_from_compressed_records() {
 }
 
 #[test]
-fn decompression_bomb_is_rejected_unless_the_topic_accepts_its_size() {
-    let mut builder = Builder::new(BuilderSettings {
-        compression: Compression::Zstd,
-        ..BuilderSettings::default()
-    });
-    builder.append(999_000, None, Some(&vec![0; 41 << 20]), &[]);
-    let bomb = builder.finish().to_vec();
-    let kind = rejected(LogConfig::default(), bomb.clone());
-    assert_eq!(kind, RejectionKind::TooLarge);
+fn batch_is_accepted_only_if_a_lookup_by_time_can_decompress_it() {
+    let zeros = |len: usize| {
+        let mut builder = Builder::new(BuilderSettings {
+            compression: Compression::Zstd,
+            ..BuilderSettings::default()
+        });
+        builder.append(999_000, None, Some(&vec![0; len]), &[]);
+        builder.finish().to_vec()
+    };
     let generous = LogConfig {
         max_message_bytes: 42 << 20,
         ..LogConfig::default()
     };
-    assert!(validated(generous, bomb, false).is_ok());
+    for config in [LogConfig::default(), generous] {
+        let kind = rejected(config.clone(), zeros(41 << 20));
+        assert_eq!(kind, RejectionKind::TooLarge);
+        let stored = validated(config, zeros(39 << 20), false).expect("accepted");
+        let times = LogJob::Times(stored.into()).run();
+        assert!(matches!(times, LogProduct::Times(Ok(_))));
+    }
+}
+
+#[test]
+fn base_timestamp_in_the_future_is_rejected_although_the_records_are_not() {
+    let config = LogConfig {
+        timestamp_after_max_ms: 5_000,
+        ..LogConfig::default()
+    };
+    // Both records have a timestamp delta of -1. The current time is 1,000,000.
+    let records = [12, 0, 1, 0, 1, 0, 0, 12, 0, 1, 2, 1, 0, 0];
+    for codec in Compression::ALL {
+        let batch = with_payload(codec, &compress(codec, None, &records));
+        let based = |base: i64| sealed(batch.clone(), 27, &base.to_be_bytes());
+        assert!(validated(config.clone(), based(1_005_000), false).is_ok());
+        let rejection = validated(config.clone(), based(1_005_001), false).expect_err("refused");
+        assert_eq!(rejection.kind, RejectionKind::InvalidTimestamp);
+        assert!(rejection.message.contains("base timestamp 1005001"));
+    }
+}
+
+#[test]
+fn delete_horizon_of_a_client_is_cleared() {
+    for compression in Compression::ALL {
+        let batch = one(BuilderSettings {
+            compression,
+            ..BuilderSettings::default()
+        });
+        let stray = sealed(batch.clone(), 22, &[0x40 | compression.bits() as u8]);
+        let stored = validated(LogConfig::default(), stray, false).expect("accepted");
+        assert_eq!(stored[16..], batch[16..]);
+    }
 }
 
 #[test]

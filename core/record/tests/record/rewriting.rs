@@ -1,7 +1,7 @@
 //! The changes that a leader makes to a batch, and the fields that it preserves.
 
 use ottla_record::{
-    Batch, Compression, Header, Malformed, TimestampType, clear_timestamp_type_bit, recompress,
+    Batch, Compression, Header, Malformed, TimestampType, clear_broker_bits, recompress,
     restamp_append_time, set_max_timestamp, stamp,
 };
 
@@ -50,7 +50,7 @@ fn append_time_is_set_and_cleared() {
         .expect("a batch")
         .header()
         .max_timestamp;
-    let back = set_max_timestamp(&clear_timestamp_type_bit(&stamped), max_timestamp);
+    let back = set_max_timestamp(&clear_broker_bits(&stamped), max_timestamp);
     assert_eq!(back, before);
 }
 
@@ -62,7 +62,7 @@ fn an_unknown_attribute_survives() {
     header.attributes |= 0x100 | 0x08;
     let mut bytes = batch(Compression::None).to_vec();
     bytes[..61].copy_from_slice(&header.to_bytes());
-    let cleared = clear_timestamp_type_bit(&bytes);
+    let cleared = clear_broker_bits(&bytes);
     assert_eq!(
         Batch::parse(&cleared).expect("a batch").header().attributes,
         header.attributes & !0x08
