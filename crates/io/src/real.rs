@@ -29,6 +29,10 @@ use crate::writeback::Unwritten;
 /// A read up to this size runs inline if the data is cached, which is cheaper than waking a lane.
 const SHORT_READ: usize = 64 << 10;
 
+/// The same for bytes that were just written. Producers may wait for the follower that reads them,
+/// and the bulk lane may be busy with a sync or a removal.
+const RECENT_READ: usize = 1 << 20;
+
 #[derive(Debug)]
 struct Root {
     dir: Arc<LogDir>,
@@ -226,15 +230,15 @@ impl Files for RealFiles {
         let mut call = call;
         if let (
             FileCall::Pread {
+                file: fd,
                 at,
                 len,
                 buf,
                 uncached: false,
-                ..
             },
             Some(file),
         ) = (&mut call, &file)
-            && *len <= SHORT_READ
+            && (*len <= SHORT_READ || (*len <= RECENT_READ && self.recent_writes.covers(*fd, *at)))
             && let Some(done) = read_now(file, *at, *len, buf)
         {
             return Some(done);
