@@ -27,12 +27,12 @@ def value(number: int) -> bytes:
     return b"%08d" % number * 125
 
 
-def produce(address: str, numbers: range, during: Callable[[], object] = lambda: None) -> None:
-    """Writes to partition 0 of `t`, and calls `during` halfway."""
+def produce(address: str, numbers: range, during: Callable[[], object] = lambda: None, timestamp: int = 0) -> None:
+    """Writes to partition 0 of `t`, and calls `during` halfway. A timestamp of 0 means now."""
     errors: list[KafkaError | None] = []
     producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "batch.size": 50_000, "log_level": 0})
     for number in numbers:
-        producer.produce("t", value(number), partition=0, on_delivery=lambda error, _: errors.append(error))
+        producer.produce("t", value(number), partition=0, timestamp=timestamp, on_delivery=lambda error, _: errors.append(error))
         if number == numbers[len(numbers) // 2]:
             producer.poll(1)
             during()
@@ -614,9 +614,10 @@ def detached(own: Own, store: Path, tmp_path: Path) -> list[bytes]:
 @pytest.mark.parametrize(("restarts_before", "written", "restarts_after"), [(0, 5, 0), (0, 5, 1), (0, 15, 1), (1, 5, 1)])
 def test_a_node_from_a_backup_keeps_its_own_and_the_stores_records_after_an_outage(
         single: Ottla, own: Own, store: Path, tmp_path: Path, restarts_before: int, written: int, restarts_after: int) -> None:
+    older_than_the_store = now_ms()
     go_back_to_a_backup(single, restarts_before)
     with outage(store):
-        produce(single.start().address, range(100, 100 + written))
+        produce(single.start().address, range(100, 100 + written), timestamp=older_than_the_store)
         for _ in range(restarts_after):
             single.stop()
             single.start()
@@ -648,6 +649,7 @@ def test_a_new_leader_from_a_backup_keeps_what_its_predecessor_wrote_in_an_outag
         wait_until(pair.fully_replicated, "both replicas to be in sync", 60, 0.1)
         Cli(tmp_path, pair.address)("topic", "alter", "t", "--yes", "-c", "remote.log.min.leader.epoch=50")
 
+    older_than_the_store = now_ms()
     produce(pair.address, range(10))
     await_remote(leader(), 10)
     pair.stop()
@@ -661,7 +663,7 @@ def test_a_new_leader_from_a_backup_keeps_what_its_predecessor_wrote_in_an_outag
         backup.rename(node.data)
     with outage(store):
         start()
-        produce(pair.address, range(100, 115))
+        produce(pair.address, range(100, 115), timestamp=older_than_the_store)
         leader().stop()
     running = next(it for it in (pair.nodes[1], pair.nodes[2]) if it.alive())
     await_remote(running, 25)

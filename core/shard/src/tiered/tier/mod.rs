@@ -24,7 +24,7 @@ mod leader;
 mod takeover;
 
 use bytes::Bytes;
-use ottla_log::remote::{Manifest, RemoteSegment, SegmentIndex, manifest_key};
+use ottla_log::remote::{ChunkEntry, Manifest, RemoteSegment, SegmentIndex, manifest_key};
 use ottla_log::{Log, RemoteState};
 use ottla_machine::{
     LeaderEpoch, Now, Offset, Rng, StoreOp, StoreOutput, Time, Version, sometimes,
@@ -41,7 +41,7 @@ use crate::partition::query::PendingQuery;
 use crate::state::throttle::Throttle;
 use crate::{PartitionId, ShardEffects, limits};
 use copying::Copying;
-use history::{Comparison, Sample};
+use history::{Comparison, Probe, Sample};
 
 /// A step that the shard takes for a tiered replica.
 #[derive(Clone, Debug)]
@@ -113,6 +113,10 @@ enum Call {
     Manifest,
     /// A batch of the local log, to compare with the manifest that has been read.
     Batch(Box<Comparison>, Sample),
+    /// The index of the remote segment at that batch's offset.
+    ProbeIndex(Box<Probe>),
+    /// That segment's chunk with the offset.
+    ProbeChunk(Box<Probe>, ChunkEntry),
     /// The manifest in this directory, from which the topic is restored from this epoch on.
     Source(String, LeaderEpoch),
     /// A write of this manifest, which no longer lists these segments.
@@ -208,6 +212,7 @@ impl Tier {
                 term: (epoch, config.is_enabled),
                 manifest: self.manifest.take().filter(|_| is_valid),
                 wants_manifest: self.wants_manifest && is_valid,
+                compared: self.compared,
                 ..Tier::new(self.id, std::mem::take(&mut self.dir))
             };
         }
@@ -322,6 +327,12 @@ impl Tier {
             }
             (Call::Batch(comparison, sample), Completion::Read(batch)) => {
                 self.on_batch(*comparison, sample, batch.ok(), v)
+            }
+            (Call::ProbeIndex(probe), Completion::Store(result)) => {
+                self.on_probe_index(probe, result?, v)
+            }
+            (Call::ProbeChunk(probe, entry), Completion::Store(result)) => {
+                self.on_probe_chunk(*probe, &entry, result?, v)
             }
             (Call::Source(dir, epoch), Completion::Store(result)) => {
                 let source = parse(&dir, result?)?.map(|it| it.0);
