@@ -256,6 +256,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="OttlaUploadsStalled", instance="a"}', value: 1}
 
+  - name: detached records are reported for their topic until they are deleted
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x10'}
+      - {series: 'ottla_tiered_detached_bytes{job="ottla", instance="a", topic="orders"}', values: '0 4096x3 0x5'}
+      - {series: 'ottla_tiered_detached_bytes{job="ottla", instance="a", topic="intact"}', values: '0x10'}
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (alertname, topic) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="OttlaRecordsDetached", topic="orders"}', value: 1}
+      - eval_time: 6m
+        expr: ALERTS{alertname="OttlaRecordsDetached"}
+        exp_samples: []
+
   - name: a standby is reported if its mirror lags or stops, or if its group offsets are old
     interval: 1m
     input_series:

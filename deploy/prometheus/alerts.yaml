@@ -215,6 +215,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot upload to the object store, so its disks will fill."
           description: Run `ottla doctor` for the partitions. The node's log has the store's error.
+      - alert: OttlaRecordsDetached
+        expr: ottla_tiered_detached_bytes > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The object store has records of {{ $labels.topic }} that its log no longer serves."
+          description: Retention will delete them. To get them back, see "Detached records" in docs/tiered-storage.md.
 
   # These rules need the metrics of `ottla mirror --keep-offsets`, in a job with any name.
   - name: ottla-standby

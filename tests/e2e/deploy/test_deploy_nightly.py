@@ -452,6 +452,7 @@ def test_every_panel_and_rule_works_on_a_secured_release(own, tmp_path):
     internal("user", "add", "prometheus", "--password-file", "-", stdin="secret")
     internal(*shlex.split(re.search(r"^ottla (acl add .*)", (ROOT / "docs" / "metrics.md").read_text(), re.M)[1]))
     internal("topic", "create", "orders")
+    internal("topic", "create", "archive", "-c", "remote.storage.enable=true")
     keystore = str(tmp_path / "keystore.pem")
     node_client = {"security.protocol": "SSL", "ssl.ca.location": str(tmp_path / "ca.crt"), "ssl.certificate.location": keystore, "ssl.key.location": keystore}
 
