@@ -45,13 +45,33 @@ pub(super) struct Progress {
     pub(super) position: Option<i64>,
 }
 
+/// The deleted topic of a partition's name, while the application may still work on its records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Predecessor {
+    pub(super) progress: Progress,
+    /// The highest position in the new topic at the end of an earlier lease.
+    overtaken: i64,
+    /// When the application first took records of the new topic.
+    left_at: Option<Time>,
+}
+
+impl Predecessor {
+    fn new(progress: Progress) -> Predecessor {
+        Predecessor {
+            progress,
+            overtaken: 0,
+            left_at: None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) id: TopicPartition,
     /// The topic to which all its offsets belong. It is zero until the metadata has the topic.
     pub(super) topic_id: Uuid,
-    /// The progress in the deleted topic of the same name, until the application seeks.
-    pub(super) predecessor: Option<Progress>,
+    /// It ends when the application seeks, or has read the new topic for `max.poll.interval.ms`.
+    pub(super) predecessor: Option<Predecessor>,
     /// Identifies this period of ownership.
     pub(super) lease: u64,
     pub(super) stamps: Stamps,
@@ -120,7 +140,7 @@ impl Partition {
 
     /// Forgets all offsets of the deleted topic. The caller has to seek.
     pub(super) fn replace_topic(&mut self, topic_id: Uuid) {
-        self.predecessor = Some(self.progress());
+        self.predecessor = Some(Predecessor::new(self.progress()));
         self.topic_id = topic_id;
         self.undone.clear();
         (self.committed, self.origin, self.end) = (None, None, None);
@@ -130,11 +150,24 @@ impl Partition {
     /// The topic of an offset that the application has computed. An offset that the consumer has
     /// reached only in the deleted topic comes from one of that topic's records.
     pub(super) fn topic_of(&self, offset: i64) -> Uuid {
-        let is_reached = offset <= self.position.map_or(0, |at| at.offset);
-        match self.predecessor {
-            Some(old) if !is_reached && Some(offset) <= old.position => old.topic_id,
-            _ => self.topic_id,
+        let Some(old) = self.predecessor else {
+            return self.topic_id;
+        };
+        let position = self.position.map(|at| at.offset);
+        let reached = position.max(self.committed).max(Some(old.overtaken));
+        match reached < Some(offset) && Some(offset) <= old.progress.position {
+            true => old.progress.topic_id,
+            false => self.topic_id,
         }
+    }
+
+    /// Notes that the application takes records. Until it first does, it may hold old ones for any
+    /// time, because only a group enforces `max.poll.interval.ms`.
+    fn age_predecessor(&mut self, now: Time, max_poll_interval_ms: i64) {
+        self.predecessor.take_if(|it| {
+            let left_at = *it.left_at.get_or_insert(now);
+            left_at.after_ms(max_poll_interval_ms) < now
+        });
     }
 
     /// Ends the lookup.
@@ -202,7 +235,7 @@ pub(super) struct Assignment {
     pub(super) partitions: Tracked<Partition>,
     pub(super) slots: BTreeMap<TopicPartition, usize>,
     /// The progress and the predecessor of each partition that was removed.
-    former: BTreeMap<TopicPartition, (Progress, Option<Progress>)>,
+    former: BTreeMap<TopicPartition, (Progress, Option<Predecessor>)>,
     /// Prefetched records, and errors in the order in which they occurred.
     ready: VecDeque<(usize, Result<Slice, Error>)>,
     /// The records that the application has taken and not finished.
@@ -221,6 +254,9 @@ pub(super) struct Assignment {
     /// An error that concerns no single partition.
     pub(super) error: Option<Error>,
     pub(super) switch: Switch,
+    /// The time of the last turn.
+    pub(super) now: Time,
+    pub(super) max_poll_interval_ms: i64,
     /// Whether the application marks each record as done.
     pub(super) marks_records: bool,
     /// Only for the consumer of a drop-in module.
@@ -294,7 +330,13 @@ impl Assignment {
             return false;
         };
         let is_recreated = last.topic_id != topic_id;
-        partition.predecessor = if is_recreated { Some(last) } else { before };
+        partition.predecessor = match is_recreated {
+            true => Some(Predecessor::new(last)),
+            false => before.map(|it| Predecessor {
+                overtaken: it.overtaken.max(last.position.unwrap_or(0)),
+                ..it
+            }),
+        };
         is_recreated
     }
 
@@ -493,6 +535,9 @@ impl Assignment {
                 self.ready.pop_front();
             }
             left -= taken.range.len();
+            if !taken.range.is_empty() {
+                partition.age_predecessor(self.now, self.max_poll_interval_ms);
+            }
             self.buffered_bytes -= taken.weight();
             if let Some(drop_in) = &mut self.drop_in {
                 let from = partition.position.unwrap_or(taken.chunk.next);
@@ -704,6 +749,52 @@ mod tests {
         let mut chunk = Arc::into_inner(record.chunk).unwrap();
         chunk.stamps = partition.stamps;
         chunk
+    }
+
+    const OLD: Uuid = Uuid([1; 16]);
+    const NEW: Uuid = Uuid([2; 16]);
+
+    /// Assigns the only partition again, and returns its slot.
+    fn reassign(assignment: &mut Assignment, start: Start, topic_id: Uuid) -> usize {
+        let id = TopicPartition::new("t", 0);
+        assignment.remove(|_| true);
+        assignment.add(id.clone(), start);
+        let slot = assignment.slots[&id];
+        assignment.bind(slot, topic_id);
+        slot
+    }
+
+    #[test]
+    fn offsets_of_an_earlier_lease_belong_to_the_new_topic() {
+        let mut assignment = Assignment::default();
+        reassign(&mut assignment, Start::Offset(1000), OLD);
+        reassign(&mut assignment, Start::Offset(20), NEW);
+        for _ in 0..2 {
+            let slot = reassign(&mut assignment, Start::Committed, NEW);
+            let partition = &mut assignment.partitions[slot];
+            let topics = [20, 21, 1000, 1001].map(|it| partition.topic_of(it));
+            assert_eq!(topics, [NEW, OLD, OLD, NEW]);
+            partition.committed = Some(30);
+            assert_eq!([30, 31].map(|it| partition.topic_of(it)), [NEW, OLD]);
+        }
+    }
+
+    #[test]
+    fn deleted_topic_is_forgotten_one_poll_interval_after_the_first_new_record() {
+        let mut assignment = Assignment {
+            max_poll_interval_ms: 100,
+            ..Assignment::default()
+        };
+        reassign(&mut assignment, Start::Offset(1000), OLD);
+        let slot = reassign(&mut assignment, Start::Offset(0), NEW);
+        for (ms, topic_id) in [(5000, OLD), (5100, OLD), (5101, NEW)] {
+            assignment.now = Time::ZERO.after_ms(ms);
+            let chunk = next_chunk(&assignment.partitions[slot]);
+            assignment.push(slot, chunk);
+            assignment.take(1).unwrap();
+            assignment.finish();
+            assert_eq!(assignment.partitions[slot].topic_of(500), topic_id);
+        }
     }
 
     #[test]

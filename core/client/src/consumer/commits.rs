@@ -114,7 +114,7 @@ impl Consumer {
 
     /// Ends the automatic commits for good. Returns whether a transaction may begin: no earlier
     /// commit can overwrite its offsets. A member whose commit got no response loses its partitions
-    /// for that, and joins with a new id.
+    /// for that, and joins with a new id. A consumer with assigned partitions cannot, and fails.
     pub fn prepare_transaction(&mut self) -> Result<bool, Error> {
         self.check_open()?;
         if !self.uses_transactions {
@@ -125,6 +125,13 @@ impl Consumer {
             self.uses_transactions = true;
             self.auto_commit = false;
             self.wants_turn = true;
+        }
+        if (self.group.as_ref()).is_some_and(|it| !self.committer.can_fence(it)) {
+            return Err(Error::invalid(
+                "cannot begin a transaction: an earlier commit of this consumer got no response, \
+                 and could still overwrite the transaction's offsets. Create a new consumer with \
+                 enable.auto.commit=false, and commit its offsets only in transactions",
+            ));
         }
         Ok(self.committer.is_settled())
     }

@@ -160,6 +160,12 @@ impl Committer {
         self.queue.is_empty() && self.unanswered.is_none()
     }
 
+    /// Whether the coordinator can be made to reject a commit that got no response. That of a
+    /// consumer with assigned partitions has no member id.
+    pub(super) fn can_fence(&self, group: &Group) -> bool {
+        group.is_subscribed() || self.unanswered.as_deref() != Some("")
+    }
+
     pub(super) fn uses(&self, topic: &str) -> bool {
         let mut offsets = self.queue.iter().flat_map(|it| &it.offsets);
         offsets.any(|it| *it.id.topic == *topic)

@@ -70,7 +70,8 @@ impl Recreations {
         let mut starts = BTreeMap::new();
         for (id, topic_id) in replaced {
             let partition = &mut assignment.partitions[assignment.slots[&id]];
-            let earlier = partition.predecessor.filter(|it| it.topic_id == topic_id);
+            let earlier = partition.predecessor.map(|it| it.progress);
+            let earlier = earlier.filter(|it| it.topic_id == topic_id);
             let start = match (earlier.and_then(|it| it.position), partition.start) {
                 // The last change of the id came from a broker with outdated metadata.
                 (Some(position), _) => Start::Offset(position),

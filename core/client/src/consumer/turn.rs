@@ -42,6 +42,8 @@ impl Consumer {
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Vec<Decode> {
         (self.wants_turn, self.awaits_poll) = (false, false);
         self.assignment.switch = cx.fx.switch();
+        self.assignment.now = cx.now;
+        self.assignment.max_poll_interval_ms = cx.config.consumer.max_poll_interval_ms;
         let has_stalled = self.has_stalled(cx);
         self.commit_periodically(cx, has_stalled);
         self.release_revoked(cx);
@@ -50,6 +52,7 @@ impl Consumer {
             self.committer.poll(cx, &mut self.assignment, group);
             if self.uses_transactions
                 && self.committer.len() == 0
+                && self.committer.can_fence(group)
                 && let Some(member_id) = self.committer.unanswered.take()
             {
                 group.fence(cx, &mut self.assignment, &member_id);

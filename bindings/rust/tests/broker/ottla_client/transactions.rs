@@ -161,6 +161,23 @@ fn first_transaction_waits_for_an_automatic_commit() -> Outcome {
 }
 
 #[test]
+fn unanswered_commit_of_assigned_partitions_prevents_transactions() -> Outcome {
+    let broker = broker_with_input(4)?;
+    broker.lose_answer("OffsetCommit", Requests::next(1))?;
+    let producer = producer(&broker).set("transactional.id", "x").build()?;
+    let consumer = Consumer::builder(broker.bootstrap()).group("g").build()?;
+    consumer.assign([(TopicPartition::new("in", 0), Start::Earliest)])?;
+    batch(&consumer, 1)?;
+    consumer.commit().wait()?;
+    for _ in 0..2 {
+        let error = copy(&consumer, &producer, 1).unwrap_err();
+        assert!(error.to_string().contains("got no response"), "{error}");
+    }
+    assert_eq!(offsets(&broker), [1]);
+    Ok(())
+}
+
+#[test]
 fn member_fences_an_unanswered_commit_before_its_first_transaction() -> Outcome {
     for protocol in ["classic", "consumer"] {
         let broker = broker_with_input(4)?;
