@@ -88,6 +88,8 @@ impl Log {
 
 /// A group and a partition.
 pub type GroupPartition = (String, TopicPartition);
+/// An offset in an open transaction, with the id of its topic.
+type PendingOffset = (GroupPartition, TopicId, i64);
 
 /// What a committed batch means to the oracles.
 #[derive(Debug)]
@@ -112,7 +114,7 @@ pub struct Logs {
     compacted: BTreeSet<Cow<'static, str>>,
     commits: BTreeMap<GroupPartition, Vec<(Nanos, i64)>>,
     /// The offsets of open transactions, by partition of `__consumer_offsets` and producer id.
-    pending: BTreeMap<(i32, i64), Vec<(GroupPartition, TopicId, i64)>>,
+    pending: BTreeMap<(i32, i64), Vec<PendingOffset>>,
 }
 
 impl Logs {
