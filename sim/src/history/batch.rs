@@ -456,7 +456,7 @@ fn key_of(key: Option<&[u8]>, value: Option<&[u8]>) -> Key {
 }
 
 /// The hash of a record's key, value and headers.
-fn content<'a>(
+pub(crate) fn content<'a>(
     key: Option<&[u8]>,
     value: Option<&[u8]>,
     headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,

@@ -3,23 +3,23 @@
 //! - A rejected or exhausted record is archived only after its dead letter is committed, unless its
 //!   group has turned dead letters off or the log may no longer have it.
 //! - In an automatic topic, it has the record, unless the group has turned copies off.
-//! - Only a record that was stored as Archiving gets a dead letter, and a copy has its value. An
-//!   offset that never had a record gets none.
+//! - Only a record that was stored as Archiving gets a dead letter, and a copy has its key,
+//!   value and headers. An offset that never had a record gets none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::config::dead_letters::{TOPIC_NAME, automatic_topic};
 use ottla_record::Batch;
 
 use super::sources::{self, Source};
-use crate::history::RecordId;
 use crate::history::batch;
 use crate::oracle::Scene;
 use crate::readers::on_disk;
 use crate::readers::share_log::Key;
 
 const COPIES_RECORDS: &str = "errors.deadletterqueue.copy.record.enable";
+const HEADER_PREFIX: &str = "__dlq.errors.";
 
 /// The origin of a dead letter, as its headers state it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,21 +32,20 @@ pub(super) struct Origin {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct DeadLetters {
-    /// Whether some dead letter of each origin has a record id.
-    committed: BTreeMap<Origin, bool>,
+    /// The hashes of the copies in each origin's dead letters.
+    committed: BTreeMap<Origin, BTreeSet<u64>>,
 }
 
 impl DeadLetters {
-    /// Adds a committed batch, and returns the origin and the record id of each dead letter.
-    pub fn on_batch(&mut self, bytes: &[u8]) -> Option<Vec<(Origin, Option<RecordId>)>> {
+    /// Adds a committed batch, and returns the origin of each dead letter, and the hash of its copy.
+    pub fn on_batch(&mut self, bytes: &[u8]) -> Option<Vec<(Origin, Option<u64>)>> {
         let batch = Batch::parse(bytes).ok()?;
         let records = batch.records(on_disk::DECOMPRESSED_LIMIT).ok()?;
-        let ids = batch::show(bytes).batches.pop()?.records;
         let mut letters = Vec::new();
-        for (record, (_, _, id, _)) in records.iter().zip(ids) {
+        for record in &records {
             let record = record.ok()?;
             let header = |name: &str| {
-                let name = format!("__dlq.errors.{name}");
+                let name = format!("{HEADER_PREFIX}{name}");
                 let found = record.headers().find(|it| it.key == name.as_bytes())?;
                 std::str::from_utf8(found.value?).ok()
             };
@@ -56,8 +55,14 @@ impl DeadLetters {
                 index: header("partition")?.parse().ok()?,
                 offset: header("offset")?.parse().ok()?,
             };
-            *self.committed.entry(origin.clone()).or_default() |= id.is_some();
-            letters.push((origin, id));
+            let headers = record.headers().map(|it| (it.key, it.value));
+            let own = headers.filter(|(key, _)| !key.starts_with(HEADER_PREFIX.as_bytes()));
+            // Every record of the clients has a key or a value.
+            let is_copy = record.key.is_some() || record.value.is_some();
+            let copy = is_copy.then(|| batch::content(record.key, record.value, own));
+            let copies = self.committed.entry(origin.clone()).or_default();
+            copies.extend(copy);
+            letters.push((origin, copy));
         }
         Some(letters)
     }
@@ -81,16 +86,15 @@ impl DeadLetters {
         if config(TOPIC_NAME) == Some("") || !topics.all(|it| sources::is_observed(scene, it)) {
             return Ok(());
         }
-        let has_id = source
-            .records
-            .get(&offset)
-            .is_some_and(|it| it.id.is_some());
+        let record = source.records.get(&offset);
         let must_copy = config(TOPIC_NAME).is_none() && config(COPIES_RECORDS) != Some("false");
         match self.committed.get(&origin) {
             None => Err(format!("offset {offset} is archived without a dead letter")),
-            Some(false) if has_id && must_copy => Err(format!(
-                "the dead letter of offset {offset} lacks its record"
-            )),
+            Some(copies) if must_copy && record.is_some_and(|it| !copies.contains(&it.content)) => {
+                Err(format!(
+                    "the dead letter of offset {offset} lacks its record"
+                ))
+            }
             Some(_) => Ok(()),
         }
     }

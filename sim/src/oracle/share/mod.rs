@@ -242,14 +242,14 @@ impl ShareGroups {
         let Some(letters) = self.dead_letters.on_batch(bytes) else {
             return fired(DEAD_LETTERS, "a dead letter lacks a header".to_owned());
         };
-        for (origin, id) in letters {
+        for (origin, copy) in letters {
             let is_origin = |(key, partition): (&Key, &SharePartition)| {
                 let source = &self.sources[&key.1];
                 let record = source.records.get(&origin.offset);
                 (&key.0, key.1.index) == (&origin.group, origin.index)
                     && source.topic == origin.topic
                     && partition.archiving.contains(&origin.offset)
-                    && (record.is_some_and(|it| id.is_none() || it.id == id)
+                    && (record.is_some_and(|it| copy.is_none_or(|copy| copy == it.content))
                         || record.is_none() && !sources::is_observed(scene, &source.topic)
                         || sources::truth(scene, key.1).is_none())
             };
@@ -258,7 +258,7 @@ impl ShareGroups {
             {
                 return fired!(
                     DEAD_LETTERS,
-                    "no record is Archiving for {origin:?} with {id:?}"
+                    "no record is Archiving for {origin:?} with the copy {copy:?}"
                 );
             }
         }
