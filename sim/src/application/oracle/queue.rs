@@ -1,10 +1,10 @@
 //! The rules for the applications' share group, checked against a replay of `__share_group_state`.
 //!
-//! - `client-records`: a poll returns only acquired records, as they are stored.
+//! - `client-records`: a poll returns only acquired and committed records, as they are stored.
 //! - `client-acknowledgements`: the group finishes only records that an application has accepted or
-//!   rejected, that have reached the delivery limit, or that the log may have lost to
-//!   compaction or DeleteRecords. After a commit without failures, it has finished all that the
-//!   application had.
+//!   rejected, that have reached the delivery limit, that were aborted, or that the log may have
+//!   lost to compaction or DeleteRecords. After a commit without failures, it has finished all that
+//!   the application had.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,13 +41,15 @@ impl Queue {
             Change::Tombstone => *state = State::default(),
         }
         let is_unjustified = |offset: &i64| {
+            let log = &logs.partitions[id];
             state.is_final(*offset)
                 && !before.is_final(*offset)
                 && before.mark(*offset).0 + 1 < DELIVERY_LIMIT
                 && !self.finished.contains(&(id.clone(), *offset))
-                && logs.partitions[id]
-                    .first_required(*offset, offset + 1, false)
-                    .is_some()
+                && log.first_required(*offset, offset + 1, false).is_some()
+                && log
+                    .at(*offset)
+                    .is_some_and(|it| it.is_visible != Some(false))
         };
         let mut changed = (before.start..state.start).chain(state.marks.keys().copied());
         match changed.find(is_unjustified) {
@@ -89,12 +91,13 @@ pub fn check_records(logs: &Logs, batch: &Batch) -> Verdict {
     for record in batch {
         let (id, offset) = (record.topic_partition(), record.offset());
         let stored = logs.partitions[id].at(offset);
+        let stored = stored.filter(|it| it.is_visible == Some(true));
         let stored = stored.map(|it| (it.key.as_deref(), Some(&*it.value)));
         let count = record.delivery_count();
         if stored != Some((record.key(), record.value())) || !(1..=DELIVERY_LIMIT).contains(&count)
         {
             let what = format!(
-                "{id} returned {offset} with delivery count {count}, which is not an acquired record"
+                "{id} returned {offset} with delivery count {count}, which is not an acquired and committed record"
             );
             return fired("client-records", what);
         }
