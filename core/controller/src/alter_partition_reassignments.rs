@@ -17,7 +17,7 @@ use crate::election::{ElectionRules, change_to};
 use crate::membership::{is_online, rules};
 use crate::placement::validate_replicas;
 use crate::reassignment::{Assignment, without};
-use crate::replication_defaults::automatic_factor;
+use crate::replication_defaults::grown_factor;
 use crate::view::DecisionContext;
 use crate::{ApiError, Reassignment};
 
@@ -65,7 +65,7 @@ fn reassign(
                     let why = format!("The replication factor is changed from {now} to {to}");
                     return Err((ErrorCode::InvalidReplicationFactor, why));
                 }
-                if target.len() != automatic_factor(image) {
+                if target.len() != grown_factor(image, &ctx.view.statics, topic) {
                     origin = Some(Origin::Chosen);
                 }
             }

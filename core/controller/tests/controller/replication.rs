@@ -295,6 +295,22 @@ fn reassignment_to_the_automatic_factor_leaves_the_topic_automatic() {
 }
 
 #[test]
+fn reassignment_above_a_later_setting_keeps_the_replica_of_a_failed_broker() {
+    let mut world = cluster(1, &[]);
+    create(&mut world, "t", 1, -1);
+    let mut world = restarted(&world, &[("default.replication.factor", "1")]);
+    grow(&mut world, TWO);
+    grow(&mut world, THREE);
+    reassign(&mut world, "t", Some(&[1, 2, 3]));
+    set_fenced(&mut world, THREE, true);
+    catch_up(&mut world, "t");
+    set_fenced(&mut world, THREE, false);
+    world.wait(limits::GROWTH_ROUND_MS);
+    catch_up(&mut world, "t");
+    assert_eq!(shape(&world, "t"), [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
 fn new_target_drops_an_adding_replica_that_has_not_caught_up() {
     let mut world = cluster(4, &[]);
     world.topic("t", &[&[1]]);
