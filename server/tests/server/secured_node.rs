@@ -604,7 +604,11 @@ fn broker_enforces_its_acls_only_if_the_controller_has_no_authorizer() {
         let broker = serve(dirs[1].path(), &settings, &[]);
         let mut client = Connection::open(broker.said("listening on ")[0], None).unwrap();
         assert_eq!(client.create_topic("orders").unwrap(), expected);
-        let is_warned = log(dirs[1].path()).contains("the controller has no authorizer");
-        assert_eq!(is_warned, expected == denied);
+        let is_warned = || log(dirs[1].path()).contains("the controller has no authorizer");
+        match expected == denied {
+            // Another thread writes the log, possibly after the response.
+            true => crate::corruption::wait_until(is_warned),
+            false => assert!(!is_warned()),
+        }
     }
 }

@@ -310,15 +310,7 @@ fn listings(disk: &mut dyn Disk) -> Vec<DiskResult> {
     assert_eq!(all[5].len, 5);
     let part = |range: std::ops::Range<usize>| Ok(DiskOutput::Listed(all[range].to_vec()));
     assert_eq!(results[1..3], [part(0..3), part(3..5)]);
-    results.into_iter().map(without_times).collect()
-}
-
-/// Removes the modification times, which differ between two runs.
-fn without_times(mut result: DiskResult) -> DiskResult {
-    if let Ok(DiskOutput::Listed(entries)) = &mut result {
-        entries.iter_mut().for_each(|it| it.modified = None);
-    }
-    result
+    results
 }
 
 fn modification_times(disk: &mut dyn Disk) -> Vec<DiskResult> {

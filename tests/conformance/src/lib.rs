@@ -80,7 +80,7 @@ pub fn run_disk_checks<D: Disk>(checks: &[Check], drivers: impl Fn() -> Vec<(Str
                 check,
                 driver: &driver,
             };
-            let results = act(&mut disk);
+            let results: Vec<_> = act(&mut disk).into_iter().map(without_times).collect();
             drop(on);
             match &first {
                 Some((other, first)) => {
@@ -91,6 +91,14 @@ pub fn run_disk_checks<D: Disk>(checks: &[Check], drivers: impl Fn() -> Vec<(Str
         }
         assert!(first.is_some(), "no driver ran {check}");
     }
+}
+
+/// Removes the modification times, which differ between two runs.
+fn without_times(mut result: DiskResult) -> DiskResult {
+    if let Ok(DiskOutput::Listed(entries)) = &mut result {
+        entries.iter_mut().for_each(|it| it.modified = None);
+    }
+    result
 }
 
 /// Prints the names of the check and the driver if the check panics.

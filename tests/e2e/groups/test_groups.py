@@ -12,6 +12,7 @@ from confluent_kafka import admin as confluent_admin
 
 from brokers import wait_until
 from clients import kafkajs
+from commands import Cli
 from groups import (SECONDS, await_commits, await_owners, await_records, committed, described, ends, places, write)
 from group_clients import SESSION_MS, AioKafka, Confluent, KafkaJs, KafkaPython, Kcat, Verifiable
 from wire import Connection
@@ -176,7 +177,7 @@ HARMS = {"its length": (lambda batch: batch[:11] + bytes([batch[11] ^ 64]) + bat
 
 
 @pytest.mark.parametrize("harm", HARMS)
-def test_damage_in_the_log_of_groups_costs_what_it_said(own, name, harm):
+def test_corrupt_commit_is_lost_only_once_an_operator_gives_it_up(own, name, harm, tmp_path):
     node = own(settings={**SETTINGS, "offsets.topic.num.partitions": "1"}).start()
     part = confluent_kafka.TopicPartition
     with Connection(node.address) as raw:
@@ -198,6 +199,9 @@ def test_damage_in_the_log_of_groups_costs_what_it_said(own, name, harm):
     batches[2] = spoil(batches[2])
     log.write_bytes(b"".join(batches))
     node.start()
+    if lost:
+        wait_until(lambda: "cannot load the coordinator" in node.stderr(), "the coordinator's error", SECONDS)
+        Cli(tmp_path, node.address)("topic", "repair", "__consumer_offsets", "--accept-loss")
     with Connection(node.address) as raw:
         kept = {group: committed(raw, group, name, 1) for group in "abcde"}
     assert kept == {group: {} if group == lost else {0: place} for place, group in enumerate("abcde")}

@@ -158,6 +158,8 @@ def test_a_shorter_retention_empties_the_topic(own: Nodes) -> None:
         raw.create("t")
         for _ in range(3):
             raw.produce("t", batch([Record(b"v", timestamp=now_ms() - 60_000)]))
+        arrived = now_ms()
+        brokers.wait_until(lambda: arrived + 1000 < now_ms(), "the records to be a second old")
         assert alter(raw, TOPIC, "t", ("retention.ms", SET, "1000"))[0] == 0
         brokers.wait_until(lambda: raw.list_offset("t", -2).offset == 3, "the records to go")
         assert raw.produce("t", [b"next"]).base_offset == 3

@@ -252,21 +252,7 @@ fn group_body(key: ApiKey, w: &mut Writer, version: i16) -> Result<(), EncodeErr
             ..Default::default()
         }
         .encode(w, version),
-        ApiKey::OffsetFetch => {
-            let partition = offset_fetch_response::OffsetFetchResponsePartition {
-                committed_offset: -1,
-                ..Default::default()
-            };
-            let topics = vec![offset_fetch_response::OffsetFetchResponseTopic {
-                name: "t".into(),
-                partitions: vec![partition],
-            }];
-            OffsetFetchResponse {
-                topics,
-                ..Default::default()
-            }
-            .encode(w, version)
-        }
+        ApiKey::OffsetFetch => no_offset(version).encode(w, version),
         ApiKey::DescribeGroups => {
             let member = describe_groups_response::DescribedGroupMember {
                 member_assignment: ASSIGNMENT.into(),
@@ -287,6 +273,37 @@ fn group_body(key: ApiKey, w: &mut Writer, version: i16) -> Result<(), EncodeErr
         ApiKey::Heartbeat => HeartbeatResponse::default().encode(w, version),
         _ => modern_group_body(key, w, version),
     }
+}
+
+/// From version 8 on, the response lists groups.
+fn no_offset(version: i16) -> OffsetFetchResponse<'static> {
+    let mut response = OffsetFetchResponse::default();
+    if version < 8 {
+        let partition = offset_fetch_response::OffsetFetchResponsePartition {
+            committed_offset: -1,
+            ..Default::default()
+        };
+        response.topics = vec![offset_fetch_response::OffsetFetchResponseTopic {
+            name: "t".into(),
+            partitions: vec![partition],
+        }];
+        return response;
+    }
+    let partition = offset_fetch_response::OffsetFetchResponsePartitions {
+        committed_offset: -1,
+        ..Default::default()
+    };
+    let topic = offset_fetch_response::OffsetFetchResponseTopics {
+        name: "t".into(),
+        topic_id: Uuid::ONE,
+        partitions: vec![partition],
+    };
+    response.groups = vec![offset_fetch_response::OffsetFetchResponseGroup {
+        group_id: "g".into(),
+        topics: vec![topic],
+        ..Default::default()
+    }];
+    response
 }
 
 fn modern_group_body(key: ApiKey, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
