@@ -10,6 +10,7 @@
 use core::net::IpAddr;
 use std::sync::Arc;
 
+use ottla_formats::dead_letters;
 use ottla_machine::{Switch, plant};
 use ottla_protocol::Uuid;
 
@@ -18,7 +19,6 @@ use super::{
     Acl, AclFilter, Host, Operation, PatternType, Permission, ResourceType, WILDCARD,
     WILDCARD_PRINCIPAL,
 };
-use crate::config::dead_letters;
 use crate::map::Map;
 
 /// The name that Kafka's `authorizeByResourceType` tries first.

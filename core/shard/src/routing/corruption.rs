@@ -101,10 +101,7 @@ impl Shard {
         let corruption = verification.verifier.corruption();
         let verified = verification.into_verified();
         if let Some(why) = corruption {
-            sometimes!(fx, "a read met corruption before the scrubber");
-            let log = self.partitions[read.slot].open_log();
-            let base = log.and_then(|it| it.segment_of(read.file));
-            let base = base.expect("the log still has the file");
+            let base = self.corrupt_segment(read.slot, read.file, fx);
             if verified.size() == 0 {
                 let why = format!(
                     "{:020}.log is corrupt at position {position}: {why}",
@@ -122,6 +119,14 @@ impl Shard {
         }
         query.verified = Some(verified);
         self.execute(now, query, fx);
+    }
+
+    /// The base offset of the segment in which a read has met corruption.
+    fn corrupt_segment(&self, slot: u32, file: File, fx: &mut ShardEffects) -> Offset {
+        sometimes!(fx, "a read met corruption before the scrubber");
+        let log = self.partitions[slot].open_log();
+        let base = log.and_then(|it| it.segment_of(file));
+        base.expect("the log still has the file")
     }
 
     /// Handles the product of a job that has verified a chunk.
