@@ -118,3 +118,31 @@ def test_paused_consumer_reads_each_recreation_of_its_topic_from_the_start(clust
             values.clear()
     finally:
         consumer.close()
+
+
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_group_reads_a_smaller_recreated_topic_once(cluster: Cluster, protocol: str) -> None:
+    consumer = confluent_kafka.Consumer({
+        **cluster.servers, "group.id": GROUP, "group.protocol": protocol, "auto.offset.reset": "earliest"})
+    client = admin.AdminClient(cluster.servers)
+    values: list[Any] = []
+
+    def poll() -> list[Any]:
+        values.extend(it.value() for it in consumer.consume(100, 0.1) if not it.error())
+        return values
+
+    try:
+        consumer.subscribe([TOPIC])
+        for index in range(PARTITIONS):
+            produce(cluster, index, {b"old"})
+        wait_until(lambda: len(poll()) == PARTITIONS, "the old records", SECONDS)
+        values.clear()
+        client.delete_topics([TOPIC])[TOPIC].result(SECONDS)
+        cluster.create_topic(TOPIC, 1, 3)
+        produce(cluster, 0, {b"first", b"second"})
+        wait_until(lambda: 2 <= len(poll()) and len(consumer.assignment()) == 1, "the new assignment", SECONDS)
+        produce(cluster, 0, {b"last"})
+        wait_until(lambda: b"last" in poll(), "the last record", SECONDS)
+    finally:
+        consumer.close()
+    assert sorted(values) == [b"first", b"last", b"second"]

@@ -31,8 +31,6 @@ use crate::{Broker, QuorumSettings, SecurityConfig, SecuritySources};
 /// The log directories; the second one is offline.
 pub const DIRS: [(Dir, &str); 2] = [(Dir(1), "/one"), (Dir(2), "/two")];
 
-/// The file of every range that the shard returns.
-
 /// One partition of the shard.
 #[derive(Default)]
 pub struct Log {

@@ -277,3 +277,35 @@ fn count_is_a_tagged_field_that_other_readers_skip() {
     };
     assert_eq!((commit.offset, commit.topic_id), (7, topic_id("t")));
 }
+
+#[test]
+fn leader_epoch_tells_which_topic_a_commit_is_for() {
+    let topic_id = ottla_protocol::Uuid([255; 16]);
+    let first = ottla_metadata::FirstEpoch {
+        epoch: ottla_machine::LeaderEpoch(3),
+        partitions: 2,
+    };
+    for (leader_epoch, expected) in [(2, 0), (3, 7)] {
+        let mut world = reading(&[]);
+        let mut records = crate::world::topic_records("t", topic_id, 2);
+        records.push(ottla_metadata::FirstEpoch::record(topic_id, Some(first)));
+        world.metadata(&[], records);
+        let commit = ottla_coordinator::CommitOffsets {
+            identity: identity_of("a", 2),
+            knows_group_not_found: true,
+            retention_ms: -1,
+            commits: vec![ottla_coordinator::NewCommit {
+                topic: "t".into(),
+                topic_id,
+                partition: 0,
+                offset: 7,
+                leader_epoch,
+                metadata: "".into(),
+            }],
+            transaction: None,
+        };
+        let response = world.round_trip(Request::Commit(Box::new(commit)));
+        assert_eq!(crate::world::errors(response), [ErrorCode::None]);
+        assert_eq!(world.offsets_of_t(2), [expected, 0]);
+    }
+}

@@ -73,7 +73,7 @@ pub fn topic_id(name: &str) -> Uuid {
     Uuid(id)
 }
 
-fn topic_records(name: &str, topic_id: Uuid, partitions: i32) -> Vec<MetadataRecord<'_>> {
+pub fn topic_records(name: &str, topic_id: Uuid, partitions: i32) -> Vec<MetadataRecord<'_>> {
     let name = name.into();
     let topic = MetadataRecord::Topic(TopicRecord { name, topic_id });
     let partitions = (0..partitions).map(|partition_id| {

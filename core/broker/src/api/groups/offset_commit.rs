@@ -14,7 +14,9 @@ use ottla_coordinator::{CommitOffsets, NewCommit, OffsetResult, Request, Respons
 use ottla_machine::{Now, Ticket};
 use ottla_metadata::{Image, Topic};
 use ottla_protocol::messages::OffsetCommitRequest;
-use ottla_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use ottla_protocol::messages::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -153,6 +155,17 @@ fn has(topic: &Topic, partition: i32) -> bool {
     usize::try_from(partition).is_ok_and(|index| index < topic.partitions.len())
 }
 
+/// Whether a commit names a partition that only a deleted topic with this name had.
+fn is_of_predecessor(
+    image: &Image,
+    topic: &Topic,
+    commit: &OffsetCommitRequestPartition<'_>,
+) -> bool {
+    let first = image.first_epoch(topic.id);
+    !has(topic, commit.partition_index)
+        && first.is_some_and(|it| commit.committed_leader_epoch < it.epoch.0)
+}
+
 fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResult>) -> Reply {
     let PendingRequest { call, results, .. } = pending;
     let (body, version) = (call.body.clone(), call.version);
@@ -161,7 +174,8 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
         return Reply::Close;
     };
     let by_id = version >= FIRST_WITH_TOPIC_IDS;
-    match topic_results(context, call.key, request.topics, by_id, results) {
+    let is_member = 0 <= request.generation_id_or_member_epoch;
+    match topic_results(context, call.key, request.topics, by_id, is_member, results) {
         Some(topics) => {
             let response = OffsetCommitResponse {
                 topics,
@@ -180,6 +194,7 @@ pub(in crate::api) fn topic_results<'a>(
     key: ApiKey,
     topics: Vec<OffsetCommitRequestTopic<'a>>,
     by_id: bool,
+    is_member: bool,
     mut results: Vec<Option<PartResult>>,
 ) -> Option<Vec<OffsetCommitResponseTopic<'a>>> {
     let guard = take_guard(&mut results);
@@ -221,9 +236,12 @@ pub(in crate::api) fn topic_results<'a>(
                 same && entry.partition == index
             };
             let known = found.is_ok_and(|known| has(known, index));
+            let is_gone = |known| is_of_predecessor(&image, known, partition);
             let error = match (each.next_if(is_it), all) {
                 (Some(entry), _) => entry.error,
                 (None, Some(all)) if known => all,
+                // Clients repeat this commit instead of rejoining, until their rebalance timeout.
+                (None, _) if is_member && found.is_ok_and(is_gone) => ErrorCode::None,
                 (None, _) => unknown,
             };
             outcome.partitions.push(OffsetCommitResponsePartition {

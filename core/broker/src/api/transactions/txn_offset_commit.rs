@@ -140,7 +140,7 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
     };
     let topics = request.topics.into_iter().map(plain).collect();
     let by_id = version >= FIRST_WITH_TOPIC_IDS;
-    let Some(topics) = topic_results(context, call.key, topics, by_id, results) else {
+    let Some(topics) = topic_results(context, call.key, topics, by_id, false, results) else {
         return Reply::Close;
     };
     let topics = topics

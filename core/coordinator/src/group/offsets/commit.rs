@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ottla_machine::{Emit, Offset, Ticket, plant};
 use ottla_protocol::ErrorCode;
 
-use super::new_partitions::count_for_commit;
+use super::new_partitions::{Origin, count_for_commit, origin};
 use crate::group::classic::ClassicGroups;
 use crate::group::messages::{ClassicGroupState, CommitOffsets, OffsetResult, Response};
 use crate::group::record::{CommittedOffset, Record};
@@ -35,10 +35,13 @@ pub(in crate::group) fn commit<E: Emit>(
     let group = &commit.identity.group;
     let mut counts = BTreeMap::new();
     for new in commit.commits {
+        let origin = origin(turn, group, &new);
         // Kafka measures the length in UTF-16 code units.
         let error = if new.metadata.encode_utf16().count() > max {
             ErrorCode::OffsetMetadataTooLarge
-        } else if consumer::is_for_deleted_topic(turn, &commit.identity, &new) {
+        } else if origin == Origin::Unknown
+            && consumer::is_for_deleted_topic(turn, &commit.identity, &new)
+        {
             ErrorCode::UnknownTopicOrPartition
         } else {
             ErrorCode::None
@@ -49,7 +52,8 @@ pub(in crate::group) fn commit<E: Emit>(
             partition: new.partition,
             error,
         });
-        if error != ErrorCode::None {
+        // After an error, clients would repeat a commit for the deleted topic instead of rejoining.
+        if error != ErrorCode::None || origin == Origin::Predecessor {
             continue;
         }
         let mut offset = CommittedOffset {

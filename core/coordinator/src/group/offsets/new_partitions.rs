@@ -16,6 +16,7 @@ use ottla_machine::{CollectBTree, Emit, sometimes};
 use ottla_metadata::Topic;
 
 use crate::group::classic::{SubscribedTopics, last_assigned};
+use crate::group::messages::NewCommit;
 use crate::group::record::{CommittedOffset, Record};
 use crate::group::stored::StoredGroup;
 use crate::group::turn::Turn;
@@ -40,6 +41,33 @@ pub(super) fn known_partitions(stored: &StoredGroup, topic: &Topic) -> Option<i3
         }
     }
     known
+}
+
+/// The topic in which a committed position lies, according to its leader epoch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The recreated topic.
+    Successor,
+    /// The deleted topic with this name.
+    Predecessor,
+    Unknown,
+}
+
+pub(super) fn origin<E>(turn: &Turn<'_, E>, group: &str, commit: &NewCommit) -> Origin {
+    let image = &turn.view.image;
+    let first = image.first_epoch_of(commit.topic_id, commit.partition).0;
+    if first == 0 || commit.leader_epoch < 0 {
+        return Origin::Unknown;
+    }
+    if first <= commit.leader_epoch {
+        return Origin::Successor;
+    }
+    // Some tools always send epoch 0, so the group must also have yet to fetch its new offsets.
+    let known = turn.stored(group).zip(image.topic(commit.topic_id));
+    match known.and_then(|(stored, topic)| known_partitions(stored, topic)) {
+        Some(0) => Origin::Predecessor,
+        _ => Origin::Unknown,
+    }
 }
 
 /// The count to store in a client's commit.
