@@ -274,10 +274,11 @@ impl Log {
     fn is_too_old(&self, segment: &Segment, now: Now) -> bool {
         let limit = self.config.retention_ms;
         plant!(self.switch, "segments-deleted-early" => let limit = if limit > 0 { limit / 4 } else { limit });
-        let origin = match self.config.uploads {
-            // Local retention loses nothing, so a timestamp in the future need not fill the disk.
-            true => segment.arrival.timestamp(now),
-            false => age_origin(segment, now),
+        let (origin, now) = match self.config.uploads {
+            // Local retention loses nothing, so neither a timestamp in the future nor a long gap
+            // need fill the disk.
+            true => (segment.arrival.timestamp(now), now.without_gap()),
+            false => (age_origin(segment, now), now),
         };
         plant!(self.switch, "backfill-deleted-at-once" => let origin = segment.newest.map_or(origin, |it| it.timestamp));
         self.applies_limits() && 0 <= limit && limit < now.age_ms(origin)
