@@ -98,7 +98,9 @@ impl Oracle for Tiered {
         }
         for replica in replicas {
             let is_checked = scene.truth(replica.partition).is_some_and(|it| !it.unclean);
-            if is_checked && let Some(known) = self.partitions.get_mut(&replica.partition) {
+            if is_checked {
+                // The first batches arrive before anything is committed.
+                let known = self.partitions.entry(replica.partition).or_default();
                 known.check_replica(scene, replica)?;
             }
         }
