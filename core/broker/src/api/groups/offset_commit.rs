@@ -236,12 +236,15 @@ pub(in crate::api) fn topic_results<'a>(
                 same && entry.partition == index
             };
             let known = found.is_ok_and(|known| has(known, index));
-            let is_gone = |known| is_of_predecessor(&image, known, partition);
+            // Clients repeat such a commit instead of rejoining, until their rebalance timeout. An
+            // id leaves no doubt that the commit is for the current topic.
+            let is_gone = is_member
+                && !by_id
+                && found.is_ok_and(|known| is_of_predecessor(&image, known, partition));
             let error = match (each.next_if(is_it), all) {
                 (Some(entry), _) => entry.error,
-                (None, Some(all)) if known => all,
-                // Clients repeat this commit instead of rejoining, until their rebalance timeout.
-                (None, _) if is_member && found.is_ok_and(is_gone) => ErrorCode::None,
+                (None, Some(all)) if known || is_gone => all,
+                (None, None) if is_gone => ErrorCode::None,
                 (None, _) => unknown,
             };
             outcome.partitions.push(OffsetCommitResponsePartition {
