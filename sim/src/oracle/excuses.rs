@@ -8,8 +8,8 @@ use ottla_coordinator::partition_of;
 
 use super::Scene;
 use crate::history::fault_log::{Entry, Slow};
-use crate::history::groups::GroupResponse;
-use crate::history::{Death, Reply, Request, Seen, SentRequest};
+use crate::history::groups::{GroupResponse, Who};
+use crate::history::{Death, Named, Reply, Request, Seen, SentRequest};
 use crate::readers::group_log::TOPIC;
 use crate::script::applications::{Action, Step};
 use crate::script::share::{ShareOperation, share_group_name};
@@ -340,6 +340,16 @@ pub(super) fn lossy_since(scene: &Scene<'_>, since: Nanos) -> bool {
 pub(super) fn clock_jumps(scene: &Scene<'_>) -> bool {
     let mut faults = scene.script.faults.iter();
     faults.any(|it| matches!(it.what, Fault::WallJump { .. } | Fault::WallFreeze { .. }))
+}
+
+/// Whether a commit succeeds without effect: a member names a partition that only a deleted topic
+/// with this name can have had.
+pub fn is_commit_of_predecessor(scene: &Scene<'_>, who: &Who, named: &Named) -> bool {
+    let image = scene.observer.image();
+    let is_gone = image.topic_named(&named.topic).is_some_and(|topic| {
+        image.first_epoch(topic.id).is_some() && image.partition(topic.id, named.index).is_none()
+    });
+    is_gone && !named.by_id && 0 <= who.generation
 }
 
 /// Whether a coordinator may have written this itself: a placeholder without an offset, or the

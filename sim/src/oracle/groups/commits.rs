@@ -249,6 +249,9 @@ impl Commits {
         match (body, reply) {
             (GroupRequest::Commit { who, .. }, GroupResponse::Commit { parts }) => {
                 for (named, error) in parts {
+                    if *error == 0 && excuses::is_commit_of_predecessor(scene, who, named) {
+                        continue;
+                    }
                     self.decided(scene, &key(&who.group, named), sent.number, *error);
                 }
                 let succeeded = parts.iter().any(|(_, error)| *error == 0);

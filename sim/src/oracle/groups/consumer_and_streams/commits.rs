@@ -70,7 +70,9 @@ impl Commits {
             return Ok(());
         };
         let number = sent.number;
-        if !is_logged && parts.iter().any(|(_, error)| *error == 0) {
+        let is_ignored =
+            |named| who.is_some_and(|who| excuses::is_commit_of_predecessor(scene, who, named));
+        if !is_logged && parts.iter().any(|it| it.1 == 0 && !is_ignored(&it.0)) {
             return fired!("#{number} succeeded, but is not committed");
         }
         let is_valid = |(named, _): &(Named, Commit)| {
