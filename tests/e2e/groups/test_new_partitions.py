@@ -123,7 +123,8 @@ def test_paused_consumer_reads_each_recreation_of_its_topic_from_the_start(clust
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_group_reads_a_smaller_recreated_topic_once(cluster: Cluster, protocol: str) -> None:
     consumer = confluent_kafka.Consumer({
-        **cluster.servers, "group.id": GROUP, "group.protocol": protocol, "auto.offset.reset": "earliest"})
+        **cluster.servers, "group.id": GROUP, "group.protocol": protocol, "auto.offset.reset": "earliest",
+        "topic.metadata.refresh.interval.ms": 500})
     client = admin.AdminClient(cluster.servers)
     values: list[Any] = []
 
