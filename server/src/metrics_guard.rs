@@ -2,7 +2,7 @@
 //!
 //! - A password is accepted only over TLS or from loopback, unless `http-plaintext` allows it.
 //! - A series needs Describe on each topic and group in its labels. Any other label needs Describe
-//!   on the cluster, unless it is in [`NAMELESS`]. A new label therefore starts out hidden.
+//!   on the cluster, unless it is in `NAMELESS`. A new label therefore starts out hidden.
 
 use std::net::IpAddr;
 use std::sync::Arc;
