@@ -130,13 +130,20 @@ def test_a_broker_joins_what_was_a_lone_node(nodes: Nodes) -> None:
     write(nodes.servers_of(1), "letters", range(100))
     nodes.add_sample(2, "broker")
     nodes.start(2)
-    create(nodes.servers_of(2), "copied", 2)
+    admin = AdminClient(nodes.servers_of(2))
+    topics = [NewTopic("copied", 1, replica_assignment=[[2, 1]], config={"min.insync.replicas": "1"}),
+              NewTopic("strict", 1, replica_assignment=[[2, 1]])]
+    for created in admin.create_topics(topics).values():
+        created.result(30)
     write(nodes.servers_of(2), "copied", range(100))
+    write(nodes.servers_of(2), "strict", range(100))
     wait_until(lambda: set(AdminClient(nodes.servers_of(1)).list_topics("copied", timeout=30).topics["copied"].partitions[0].isrs) == {1, 2},
                "both copies", seconds=60)
     nodes.nodes[2].kill()
     assert read(nodes.servers_of(1), "copied", 100) == list(range(100))
     nodes.start(2)
+    # Below the minimum ISR, a new leader cannot advance its high watermark to the last acknowledged records.
+    assert read(nodes.servers_of(1), "strict", 100) == list(range(100))
     assert read(nodes.servers_of(2), "letters", 100) == list(range(100))
 
 
