@@ -140,8 +140,7 @@ pub const TOKEN_BACKOFF_MS: i64 = 100;
 /// The longest throttle time that the client honors. Kafka's quota window is 11 seconds by default.
 pub const MAX_THROTTLE_MS: i64 = 300_000;
 
-/// A request that names a topic without its id relies on metadata of at most this age. It limits
-/// the additional Metadata requests to ten per second.
+/// An OffsetFetch request that names a topic without its id relies on metadata of at most this age.
 pub const RECENT_METADATA_MS: i64 = 100;
 
 /// A consumer remembers the topic ids of this many partitions that it no longer has.

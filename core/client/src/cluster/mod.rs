@@ -65,6 +65,10 @@ struct Refresh {
     number: u64,
 }
 
+/// The Metadata request that has to show a topic's id before offsets are committed by its name.
+#[derive(Debug, Default)]
+pub(crate) struct Confirmation(Option<u64>);
+
 pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) topics: Topics,
@@ -158,13 +162,21 @@ impl Cluster {
         is_recent
     }
 
-    /// What recent metadata shows of a partition. While that is uncertain, it is refreshed.
-    pub(crate) fn presence(&mut self, now: Time, id: &TopicPartition, topic_id: Uuid) -> Presence {
+    /// What has become of a partition, according to metadata that was requested after the first
+    /// call with this `confirmation`. Earlier metadata may predate a recreation, however recent it
+    /// is. While the result is uncertain, the metadata is refreshed.
+    pub(crate) fn presence(
+        &mut self,
+        confirmation: &mut Confirmation,
+        id: &TopicPartition,
+        topic_id: Uuid,
+    ) -> Presence {
         self.watch(&id.topic);
-        if !self.has_recent_metadata(now) {
-            return Presence::Uncertain;
-        }
-        let presence = self.topics.presence(id, topic_id);
+        let needed = *confirmation.0.get_or_insert_with(|| self.refresh_now());
+        let presence = match needed <= self.version {
+            true => self.topics.presence(id, topic_id),
+            false => Presence::Uncertain,
+        };
         if presence == Presence::Uncertain {
             self.keep_refreshing();
         }

@@ -5,7 +5,7 @@
 //! heartbeat does.
 //!
 //! Invariant: an offset is committed only for the topic in which it was read. The request has the
-//! topic's id. For a coordinator that takes only names, recent metadata has to confirm that id.
+//! topic's id. For a coordinator that takes only names, new metadata first has to confirm that id.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Uuid};
 use super::assignment::{Assignment, Partition};
 use super::group::Group;
 use crate::backoff::Backoff;
-use crate::cluster::{Call, Lane, Presence, Response, owned};
+use crate::cluster::{Call, Confirmation, Lane, Presence, Response, owned};
 use crate::context::{Context, Outputs};
 use crate::error::{Error, Outcome, Recovery};
 use crate::offsets::{Offset, TopicPartition, by_topic_and_id, listed};
@@ -58,6 +58,7 @@ pub(super) struct Commit {
     /// The error to report even if the remaining offsets are committed.
     pub(super) failure: Option<Error>,
     deadline: Option<Time>,
+    confirmation: Confirmation,
     may_be_written: bool,
 }
 
@@ -80,7 +81,9 @@ impl Commit {
     fn check_topics(&mut self, cx: &mut Context<'_>, is_rejected: bool) -> Result<bool, Error> {
         let (mut is_certain, mut missing) = (true, None);
         let replaced = self.offsets.extract_if(.., |it| {
-            let presence = cx.cluster.presence(cx.now, &it.id, it.topic_id);
+            let presence = cx
+                .cluster
+                .presence(&mut self.confirmation, &it.id, it.topic_id);
             is_certain &= presence != Presence::Uncertain;
             if presence == Presence::Missing {
                 missing = Some(it.id.clone());
@@ -288,6 +291,8 @@ impl Committer {
         cx.cluster.network.call(node, Lane::Coordinator, call);
         sometimes!(cx.fx, "a consumer sent OffsetCommit");
         self.is_in_flight = true;
+        // A retry needs newer metadata.
+        self.queue[0].confirmation = Confirmation::default();
     }
 
     pub(super) fn on_response(

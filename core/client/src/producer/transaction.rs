@@ -29,7 +29,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use super::queue::{Identity, Queue};
 use super::transaction_requests::{self as requests, FIRST_WITH_TOPIC_IDS, Step};
 use crate::backoff::Backoff;
-use crate::cluster::{Cluster, Key, Lane, Presence, Response};
+use crate::cluster::{Cluster, Confirmation, Key, Lane, Presence, Response};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind, Outcome, Recovery};
 use crate::offsets::{GroupOffsets, TopicPartition};
@@ -74,6 +74,7 @@ struct Transaction {
     to_add: BTreeSet<TopicPartition>,
     /// The offsets that are still to be stored.
     offsets: Option<GroupOffsets>,
+    confirmation: Confirmation,
     has_group: bool,
     /// Whether an EndTxn request may have committed it.
     may_be_committed: bool,
@@ -327,6 +328,8 @@ impl Transactions {
                 if step == Step::End(true) {
                     self.phase = Phase::Committing;
                 }
+                // A retry needs newer metadata.
+                self.current.confirmation = Confirmation::default();
                 self.in_flight = Some((key, step));
             }
             Ok(None) => {}
@@ -340,7 +343,7 @@ impl Transactions {
     /// The coordinator, once the step may be sent to it. Fails if the transaction has offsets of a
     /// deleted topic, which must not be committed for a new one with the same name.
     fn destination(
-        &self,
+        &mut self,
         cx: &mut Context<'_>,
         key: &Key,
         step: &Step,
@@ -362,7 +365,10 @@ impl Transactions {
         }
         let mut is_certain = true;
         for (id, topic_id) in &offsets.topic_ids {
-            match cx.cluster.presence(cx.now, id, *topic_id) {
+            match cx
+                .cluster
+                .presence(&mut self.current.confirmation, id, *topic_id)
+            {
                 Presence::Present => {}
                 Presence::Uncertain => is_certain = false,
                 // The coordinator reports why.

@@ -1,6 +1,6 @@
 //! A running consumer reads a recreated topic from its start, once, and commits no old offset.
 
-use ottla::client::admin::{CreateTopic, DeleteTopic};
+use ottla::client::admin::{CreateTopic, DeleteTopic, UpdateFeatures};
 use ottla::client::{Blocking, Builder, Consumer, Ended, Start, TopicPartition};
 use ottla::{Broker, Requests};
 
@@ -196,6 +196,30 @@ fn transaction_with_old_offsets_aborts_and_the_loop_continues() -> Outcome {
         assert_eq!(transaction.commit().wait()?, Ended::Committed, "{mode:?}");
         assert_eq!(offsets(&broker), [1], "{mode:?}");
     }
+    Ok(())
+}
+
+#[test]
+fn commit_by_name_does_not_trust_metadata_from_just_before_the_recreation() -> Outcome {
+    let broker = start(false)?;
+    // TxnOffsetCommit has no topic ids at this level.
+    let downgrade = UpdateFeatures {
+        levels: [("transaction.version".to_owned(), 1)].into(),
+        downgrade: true,
+        validate_only: false,
+    };
+    admin(&broker).run(downgrade).wait()?;
+    let consumer = consumer(&broker, Mode::Assigned, ("auto.offset.reset", "earliest"));
+    let producer = producer(&broker).set("transactional.id", "x").build()?;
+    let earlier = batch(&consumer, 1)?;
+    let transaction = producer.begin_with(&consumer, &earlier).wait()?;
+    assert_eq!(transaction.commit().wait()?, Ended::Committed);
+    let old = batch(&consumer, 2)?;
+    consumer.pause(&[first()])?;
+    let transaction = producer.begin_with(&consumer, &old).wait()?;
+    recreate(&broker);
+    assert_eq!(transaction.commit().wait()?, Ended::Rebalanced);
+    assert!(has_no_old_offset(&broker));
     Ok(())
 }
 
