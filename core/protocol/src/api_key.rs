@@ -1,7 +1,7 @@
 //! Kafka's API keys, and the header version for each key and API version.
 //!
 //! Keys 4 to 7 are retired and are treated like any unknown key: the broker closes the connection
-//! without a response. AppendStandby is Ottla's own, with a key that Kafka will not reach.
+//! without a response. Ottla's own APIs have keys from 24000, which Kafka will not reach.
 
 use std::fmt;
 
@@ -47,6 +47,11 @@ impl ApiKey {
     /// The number used on the wire.
     pub fn code(self) -> i16 {
         self as i16
+    }
+
+    /// Whether Kafka has this API.
+    pub fn is_kafkas(self) -> bool {
+        self < ApiKey::AppendStandby
     }
 
     /// The request header version for this API version.
@@ -170,6 +175,10 @@ api_keys! {
     93 StreamsGroupTopologyDescriptionUpdate 0,
     94 UnregisterController 0,
     24000 AppendStandby 0,
+    24001 DescribeHoles 0,
+    24002 AcceptLoss 0,
+    24003 DescribeCorruption 0,
+    24004 DescribeLogEnds 0,
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ mod header;
 mod hole_query;
 pub mod messages;
 pub mod record_frame;
+pub mod repair;
 pub mod standby;
 mod tiered_query;
 mod uuid;

@@ -8,6 +8,8 @@ use std::ops::RangeInclusive;
 
 pub mod abort_transaction_record;
 pub mod aborted_txn;
+pub mod accept_loss_request;
+pub mod accept_loss_response;
 pub mod access_control_entry_record;
 pub mod add_offsets_to_txn_request;
 pub mod add_offsets_to_txn_response;
@@ -102,12 +104,18 @@ pub mod describe_cluster_request;
 pub mod describe_cluster_response;
 pub mod describe_configs_request;
 pub mod describe_configs_response;
+pub mod describe_corruption_request;
+pub mod describe_corruption_response;
 pub mod describe_delegation_token_request;
 pub mod describe_delegation_token_response;
 pub mod describe_groups_request;
 pub mod describe_groups_response;
+pub mod describe_holes_request;
+pub mod describe_holes_response;
 pub mod describe_log_dirs_request;
 pub mod describe_log_dirs_response;
+pub mod describe_log_ends_request;
+pub mod describe_log_ends_response;
 pub mod describe_producers_request;
 pub mod describe_producers_response;
 pub mod describe_quorum_request;
@@ -293,6 +301,8 @@ pub mod zk_migration_state_record;
 
 pub use abort_transaction_record::AbortTransactionRecord;
 pub use aborted_txn::AbortedTxn;
+pub use accept_loss_request::AcceptLossRequest;
+pub use accept_loss_response::AcceptLossResponse;
 pub use access_control_entry_record::AccessControlEntryRecord;
 pub use add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 pub use add_offsets_to_txn_response::AddOffsetsToTxnResponse;
@@ -387,12 +397,18 @@ pub use describe_cluster_request::DescribeClusterRequest;
 pub use describe_cluster_response::DescribeClusterResponse;
 pub use describe_configs_request::DescribeConfigsRequest;
 pub use describe_configs_response::DescribeConfigsResponse;
+pub use describe_corruption_request::DescribeCorruptionRequest;
+pub use describe_corruption_response::DescribeCorruptionResponse;
 pub use describe_delegation_token_request::DescribeDelegationTokenRequest;
 pub use describe_delegation_token_response::DescribeDelegationTokenResponse;
 pub use describe_groups_request::DescribeGroupsRequest;
 pub use describe_groups_response::DescribeGroupsResponse;
+pub use describe_holes_request::DescribeHolesRequest;
+pub use describe_holes_response::DescribeHolesResponse;
 pub use describe_log_dirs_request::DescribeLogDirsRequest;
 pub use describe_log_dirs_response::DescribeLogDirsResponse;
+pub use describe_log_ends_request::DescribeLogEndsRequest;
+pub use describe_log_ends_response::DescribeLogEndsResponse;
 pub use describe_producers_request::DescribeProducersRequest;
 pub use describe_producers_response::DescribeProducersResponse;
 pub use describe_quorum_request::DescribeQuorumRequest;
@@ -670,5 +686,9 @@ pub fn versions(key: ApiKey) -> RangeInclusive<i16> {
         ApiKey::StreamsGroupTopologyDescriptionUpdate => 0..=0,
         ApiKey::UnregisterController => 0..=0,
         ApiKey::AppendStandby => 0..=0,
+        ApiKey::DescribeHoles => 0..=0,
+        ApiKey::AcceptLoss => 0..=0,
+        ApiKey::DescribeCorruption => 0..=0,
+        ApiKey::DescribeLogEnds => 0..=0,
     }
 }

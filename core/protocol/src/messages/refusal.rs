@@ -303,6 +303,18 @@ pub fn refuse(
         ApiKey::AppendStandby => AppendStandbyRequest::decode(r, version)?
             .refused(version, error)
             .encode(w, version),
+        ApiKey::DescribeHoles => DescribeHolesRequest::decode(r, version)?
+            .refused(version, error)
+            .encode(w, version),
+        ApiKey::AcceptLoss => AcceptLossRequest::decode(r, version)?
+            .refused(version, error)
+            .encode(w, version),
+        ApiKey::DescribeCorruption => DescribeCorruptionRequest::decode(r, version)?
+            .refused(version, error)
+            .encode(w, version),
+        ApiKey::DescribeLogEnds => DescribeLogEndsRequest::decode(r, version)?
+            .refused(version, error)
+            .encode(w, version),
     })
 }
 
@@ -383,6 +395,9 @@ pub fn is_about(
             DeleteShareGroupOffsetsRequest::decode(r, version)?.is_about(is)
         }
         ApiKey::AppendStandby => AppendStandbyRequest::decode(r, version)?.is_about(is),
+        ApiKey::DescribeHoles => DescribeHolesRequest::decode(r, version)?.is_about(is),
+        ApiKey::AcceptLoss => AcceptLossRequest::decode(r, version)?.is_about(is),
+        ApiKey::DescribeLogEnds => DescribeLogEndsRequest::decode(r, version)?.is_about(is),
         _ => false,
     })
 }

@@ -17,9 +17,9 @@ const NEWER_VERSION: [ApiKey; 5] = [
     ApiKey::StreamsGroupDescribe,
 ];
 
-/// The APIs without a recorded exchange. The last is Ottla's own, and the two before it are new in
-/// Apache Kafka 4.4.
-const NOT_RECORDED: [ApiKey; 17] = [
+/// The APIs without a recorded exchange. The last five are Ottla's own, and the two before them are
+/// new in Apache Kafka 4.4.
+const NOT_RECORDED: [ApiKey; 21] = [
     ApiKey::AddOffsetsToTxn,
     ApiKey::AlterConfigs,
     ApiKey::AlterReplicaLogDirs,
@@ -37,6 +37,10 @@ const NOT_RECORDED: [ApiKey; 17] = [
     ApiKey::StreamsGroupTopologyDescriptionUpdate,
     ApiKey::UnregisterController,
     ApiKey::AppendStandby,
+    ApiKey::DescribeHoles,
+    ApiKey::AcceptLoss,
+    ApiKey::DescribeCorruption,
+    ApiKey::DescribeLogEnds,
 ];
 
 /// A recorded request and its response, as complete frames without the length prefix.

@@ -11,6 +11,8 @@ macro_rules! messages {
             $($with)*;
             AbortTransactionRecord
             AbortedTxn
+            AcceptLossRequest
+            AcceptLossResponse
             AccessControlEntryRecord
             AddOffsetsToTxnRequest
             AddOffsetsToTxnResponse
@@ -104,12 +106,18 @@ macro_rules! messages {
             DescribeClusterResponse
             DescribeConfigsRequest
             DescribeConfigsResponse
+            DescribeCorruptionRequest
+            DescribeCorruptionResponse
             DescribeDelegationTokenRequest
             DescribeDelegationTokenResponse
             DescribeGroupsRequest
             DescribeGroupsResponse
+            DescribeHolesRequest
+            DescribeHolesResponse
             DescribeLogDirsRequest
             DescribeLogDirsResponse
+            DescribeLogEndsRequest
+            DescribeLogEndsResponse
             DescribeProducersRequest
             DescribeProducersResponse
             DescribeQuorumRequest

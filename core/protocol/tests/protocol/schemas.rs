@@ -1,6 +1,6 @@
 //! Compares the specs with Kafka's own schemas.
 //!
-//! The schemas are those of Kafka 4.4, which has no AppendStandby.
+//! The schemas are those of Kafka 4.4, which has none of Ottla's own APIs.
 
 use crate::specs;
 use ottla_generator::{Field, Kind, Message, Struct, Type, Versions, workspace};
@@ -200,7 +200,7 @@ fn specs_match_kafka_schemas() {
         .map(|schema| (schema.name.clone(), schema))
         .collect();
     let mut specs = specs();
-    specs.retain(|spec| spec.key != Some(ApiKey::AppendStandby.code()));
+    specs.retain(|spec| spec.key < Some(ApiKey::AppendStandby.code()));
     for spec in &specs {
         let schema = schemas
             .get(&spec.name)

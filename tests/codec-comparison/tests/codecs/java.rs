@@ -10,8 +10,8 @@ use std::process::{ChildStdin, Command, Stdio};
 
 /// Where `./test` puts Kafka's jars.
 const JARS: &str = ".cache/kafka-4.4.0";
-/// The messages of the API that only Ottla has.
-const OWN_MESSAGES: [&str; 2] = ["AppendStandbyRequest", "AppendStandbyResponse"];
+/// Only Ottla has the APIs from this key on.
+const FIRST_OWN_KEY: i16 = 24000;
 
 fn block(out: &mut impl Write, bytes: &[u8]) -> io::Result<()> {
     out.write_all(&(bytes.len() as u32).to_be_bytes())?;
@@ -82,7 +82,7 @@ fn kafka_classes_write_the_same_bytes() {
     let unknown = comparison.finish("Apache Kafka 4.4.0", &specs);
     let served = |message_version: &&MessageVersion| {
         let spec = specs.iter().find(|spec| spec.name == message_version.name);
-        let spec = spec.filter(|spec| !OWN_MESSAGES.contains(&spec.name.as_str()));
+        let spec = spec.filter(|spec| spec.key < Some(FIRST_OWN_KEY));
         spec.is_some_and(|spec| spec.versions.contains(message_version.version))
     };
     let lacking: Vec<&MessageVersion> = unknown.iter().filter(served).collect();
