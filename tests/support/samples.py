@@ -11,6 +11,7 @@ from stores import QUICK
 VECTORS = ROOT / "tests" / "vectors"
 FORMAT_4 = VECTORS / "ottla-ba4d03f4" / "node-bucket-lake.tar.gz"
 FORMAT_5 = VECTORS / "ottla-424a4512" / "node-bucket-lake-cache.tar.gz"
+FORMAT_6 = VECTORS / "ottla-d8b09219" / "node-source-lake.tar.gz"
 # The records' times are old, and so will be those of the offsets.
 AGELESS = {"log.retention.ms": "-1", "offsets.retention.minutes": "2147483647"}
 

@@ -12,10 +12,12 @@ import sys
 import tarfile
 from collections import Counter
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
+from confluent_kafka import ShareConsumer
 
 import brokers
 from brokers import wait_until
@@ -24,7 +26,8 @@ from directories import complains
 from jvm import NEWEST_JARS
 from raw_members import KINDS, PATIENT, RawMember
 from registries import WITH_REGISTRY, registry_url
-from samples import AGELESS, FORMAT_4, FORMAT_5, VECTORS, node_of
+from samples import AGELESS, FORMAT_4, FORMAT_5, FORMAT_6, VECTORS, node_of
+from stored_records import committed, read_to_end
 from test_cluster import Cluster, serving
 from wire import Connection
 
@@ -107,6 +110,49 @@ def test_inventory_of_format_5_reveals_a_deleted_segment(own: Nodes, tmp_path: P
     cli = Cli(tmp_path, ottla.start().address)
     cli("consume", "clicks", "--until", "end")
     cli("consume", "PAID", "--until", "end", "--timeout", "5s", code=1 if is_deleted else 0)
+
+
+def test_repaired_compacted_and_standby_topics_of_format_6_continue(own: Nodes, tmp_path: Path) -> None:
+    ottla = node_of(own, FORMAT_6, tmp_path)
+    Cli(tmp_path, None)("check", ottla.data)
+    cli = Cli(tmp_path, ottla.start().address)
+
+    def records(topic: str) -> list[tuple[int, bytes | None, bytes | None]]:
+        messages, unfinished = read_to_end({"bootstrap.servers": ottla.address, "check.crcs": True}, topic)
+        assert not unfinished
+        return [(it.offset(), it.key(), it.value() and it.value().rstrip()) for it in messages[0]]
+
+    assert committed(ottla, "billing", "ledger") == {0: 9}
+    cli("topic", "promote", "ledger", "--yes")
+    cli("produce", "ledger", stdin="promoted")
+    cli("produce", "damaged", stdin="record 45")
+    history = [(f"key-{n % 3 if n % 2 else n}", f"version {n}") for n in range(3, 63)] + [("key-2", "version 121")]
+    profiles = {key.encode(): value.encode() for key, value in history if key not in ("key-1", "key-10", "key-20")}
+    for _ in range(2):
+        entries = [f"entry {n}".encode() for first in (0, 8, 16) for n in range(first, first + 3)]
+        assert [value for _, _, value in records("ledger")] == [*entries, b"promoted"]
+        assert records("damaged") == [(n, None, f"record {n}".encode()) for n in range(46) if n not in (*range(10, 20), 25)]
+        assert {key: value for _, key, value in records("profiles")} == {**profiles, b"key-20": None}
+        assert "No known holes" in cli("topic", "repair")
+        ottla.kill()
+        ottla.start()
+
+
+@pytest.mark.parametrize("group, unfinished", [("workers", [7, 10, 11, *range(15, 21)]), ("idle", list(range(5, 21)))])
+def test_share_group_of_format_6_gets_only_its_unfinished_jobs(own: Nodes, tmp_path: Path, group: str, unfinished: list[int]) -> None:
+    ottla = node_of(own, FORMAT_6, tmp_path)
+    ottla.settings["share.coordinator.state.topic.num.partitions"] = "1"
+    Cli(tmp_path, ottla.start().address)("produce", "jobs", stdin="job 20")
+    with closing(ShareConsumer({"bootstrap.servers": ottla.address, "group.id": group})) as consumer:
+        consumer.subscribe(["jobs"])
+        jobs: list[int] = []
+
+        def has_all() -> bool:
+            jobs.extend(it.offset() or 0 for it in consumer.poll(0.1))
+            return len(jobs) >= len(unfinished)
+
+        wait_until(has_all, "the unfinished jobs", 60)
+    assert sorted(jobs) == unfinished
 
 
 @pytest.mark.parametrize("release, how", [("kafka-4.4.0", "kill"), ("ottla-2f1afed", "stop")])
