@@ -221,11 +221,3 @@ def deployment_tools() -> None:
     run("apt-get", "download", "--quiet=2", "prometheus", cwd=tools, attempts=3)
     run("dpkg", "--extract", *tools.glob("*.deb"), tools / "debian")
     (tools / "installed").touch()
-
-
-def semver_checks() -> Path:
-    """Installs cargo-semver-checks, and returns its path. Optimizing it would take longer than it runs."""
-    home = CACHE / "semver-checks"
-    run("cargo", "install", "--quiet", "--locked", "--debug", "--root", home, "cargo-semver-checks@0.51.0",
-        '--config=profile.dev.package."*".opt-level=0', CARGO_PROFILE_DEV_DEBUG="false", CARGO_INCREMENTAL="0")
-    return home / "bin" / "cargo-semver-checks"

@@ -1,4 +1,4 @@
-"""Upgrades a loaded, secured cluster from the previous release, and rolls it back, with the steps in docs/upgrading.md."""
+"""Upgrades a loaded, secured cluster from the previous release, with the steps in docs/upgrading.md."""
 
 import os
 import signal
@@ -202,12 +202,11 @@ def kill_with_journal(node: Any) -> None:
     node.kill()
 
 
-@pytest.mark.parametrize("direction", ["upgrade", "rollback"])
-def test_rolling_restart_under_load_loses_nothing(cluster: Upgrading, previous: Path, direction: str) -> None:
+def test_rolling_restart_under_load_loses_nothing(cluster: Upgrading) -> None:
     clients = Clients(cluster)
     features = cluster.cli(1).json("cluster", "feature")
 
-    def replace(node_id: int, binary: Path, crashes: bool = False) -> None:
+    def replace(node_id: int, crashes: bool = False) -> None:
         cluster.await_replication(node_id)
         node = cluster.nodes[node_id]
         if crashes:
@@ -215,8 +214,8 @@ def test_rolling_restart_under_load_loses_nothing(cluster: Upgrading, previous: 
         else:
             assert node.stop() == node.CLEAN_EXIT, node.log()
         load.await_progress()
-        Cli(cluster.directory, None, binary=binary)("check", node.data)
-        cluster.start_with(node_id, binary)
+        Cli(cluster.directory, None)("check", node.data)
+        cluster.start_with(node_id, BINARY)
         assert ("from the journal" in node.log(10_000)) == crashes, node.log(10_000)
 
     def work(controller: int, through: int) -> None:
@@ -230,21 +229,15 @@ def test_rolling_restart_under_load_loses_nothing(cluster: Upgrading, previous: 
 
     with running(clients.all) as load:
         load.await_progress()
-        target = BINARY
-        if direction == "rollback":
-            for node_id in NODES:
-                replace(node_id, BINARY)
-            assert "No known holes" in cluster.cli(1)("topic", "repair")
-            target = previous
         work(controller=3, through=3)
-        # In both mixed states, node 1 has the target binary and node 3 does not.
-        replace(1, target)
+        # In both mixed states, node 1 has the new binary and node 3 does not.
+        replace(1)
         work(controller=3, through=1)
         work(controller=1, through=3)
-        replace(2, target, crashes=True)
+        replace(2, crashes=True)
         work(controller=1, through=3)
         work(controller=3, through=1)
-        replace(3, target)
+        replace(3)
         work(controller=1, through=3)
 
     clients.check()

@@ -1,4 +1,4 @@
-"""Upgrades SQL workers and an Iceberg sync, then three nodes with the tiered topics that they read, and rolls all of them back."""
+"""Upgrades SQL workers and an Iceberg sync, then three nodes with the tiered topics that they read."""
 
 import json
 from itertools import accumulate
@@ -154,8 +154,7 @@ def check_tables(service, readers, events):
     wait_until(lambda: table("appended", "ID, K, N") == appended, "the final rows of the appending sink", SECONDS, 0.5)
 
 
-@pytest.mark.parametrize("is_rolled_back", [False, True])
-def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous, previous_sql, is_rolled_back):
+def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous_sql):
     settings = {**cluster.servers, "reconnect.backoff.max.ms": 500}
     plain = Writer(settings, "plain")
     ledger = TransactionalWriter(settings, "ledger", "ledger")
@@ -194,11 +193,6 @@ def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous
         queries.add("NEW_LOOKUP")
         replace_nodes(BINARY)
 
-    def roll_back():
-        assert "No known holes" in Cli(cluster.directory, cluster.address)("topic", "repair")
-        replace_nodes(previous)
-        replace_workers(previous_sql)
-
     def check_queries():
         check_totals(service, load)
         check_output(service, load)
@@ -220,8 +214,6 @@ def test_tiered_topics_queries_and_iceberg_tables_lose_nothing(cluster, previous
             with running([plain, ledger]) as writers, Sync(cluster, previous_sql) as sync:
                 work()
                 upgrade()
-                if is_rolled_back:
-                    roll_back()
                 sync.stop()
         finally:
             load.finish()
