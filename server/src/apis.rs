@@ -121,7 +121,7 @@ impl NodeApis {
         let dialed = registry.as_ref().map(Server::local_address);
         let proxy = self
             .proxy
-            .map(|bound| ottla_proxy::serve_with_address(attach(bound)?, access.clone(), dialed));
+            .map(|bound| ottla_proxy::serve(attach(bound)?, access.clone(), dialed));
         Ok(RunningApis {
             access: access.zip(dialed),
             registry,

@@ -110,7 +110,7 @@ impl Backend<'_> {
         let registry = registry.transpose()?;
         let proxy = node.apis.proxy.as_ref().map(|address| {
             let (access, dialed) = registry.as_ref().map(|it| it.1.clone()).unzip();
-            ottla_proxy::serve_with_address(attach(address)?, access, dialed)
+            ottla_proxy::serve(attach(address)?, access, dialed)
                 .map_err(|why| failed("HTTP API", why))
         });
         Ok((registry, proxy.transpose()?))

@@ -38,13 +38,9 @@ pub use ottla_operations::records::Cursor;
 pub use splitter::Splitter;
 
 /// Starts to serve. Without `registry`, keys and values cannot use schemas.
-pub fn serve(api: Api, registry: Option<RegistryAccess>) -> std::io::Result<Server> {
-    serve_with_address(api, registry, None)
-}
-
-/// Like [`serve`]. With an `address`, it dials the registry there instead of at the host in its URL,
-/// which may exist only outside of the container.
-pub fn serve_with_address(
+/// With an `address`, it dials the registry there instead of at the host in its URL, which may exist
+/// only outside of the container.
+pub fn serve(
     api: Api,
     registry: Option<RegistryAccess>,
     address: Option<std::net::SocketAddr>,

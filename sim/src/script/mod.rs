@@ -260,7 +260,6 @@ pub enum Arm {
     #[default]
     Contract,
     /// `ottla-driver`, over system calls that are short, interrupted and reordered.
-    #[serde(alias = "Desk")] // Its name in older scripts.
     DriverCore,
 }
 

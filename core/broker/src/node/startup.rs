@@ -38,7 +38,7 @@ impl Broker {
             let why = "no log directory is configured: set log.dirs";
             return self.end(StopReason::Refused(why.to_owned()), fx);
         };
-        if let Err(why) = validate(&start, fx) {
+        if let Err(why) = validate(&start) {
             return self.end(StopReason::Refused(why), fx);
         }
         let others = start.dirs.iter().copied().zip(start.dir_names.clone());
@@ -227,12 +227,8 @@ fn bootstrap_records(start: &StartBroker) -> Vec<Bytes> {
     records
 }
 
-/// Unusable connection limits cause only a warning, because earlier releases ignored them.
-fn validate(start: &StartBroker, fx: &mut impl Emit) -> Result<(), String> {
-    if let Err(why) = crate::network::quota::ConnectionLimits::validate(&start.settings) {
-        let text = format!("ignoring the connection limits per address: {why}");
-        fx.note(Level::Warn, text);
-    }
+fn validate(start: &StartBroker) -> Result<(), String> {
+    crate::network::quota::ConnectionLimits::validate(&start.settings)?;
     crate::security::authorization::Authorizer::validate(&start.settings)
 }
 
@@ -242,7 +238,7 @@ fn configured_cluster_id(start: &StartBroker) -> Option<&str> {
     id.filter(|id| !id.is_empty())
 }
 
-/// This is not an error: earlier releases ignored `CLUSTER_ID`, and their clusters keep their ids.
+/// This is not an error, because a cluster that was created without `CLUSTER_ID` keeps its id.
 fn warn_of_ignored_cluster_id(start: &StartBroker, actual: &str, fx: &mut impl Emit) {
     if let Some(id) = configured_cluster_id(start).filter(|id| *id != actual) {
         let text = format!(
