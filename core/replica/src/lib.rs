@@ -3,11 +3,12 @@
 //! [`Released`]. The only effects are those of the log.
 //!
 //! [`Replica`] holds a [`ottla_log::Log`] and the producers waiting on it. [`Leader`] holds the
-//! state of one leader epoch: ISR, promises and high watermark. [`succession`] decides when an
-//! elected replica may start to lead.
+//! state of one leader epoch: ISR, promises and high watermark. [`integrity`] holds a replica's
+//! trust and holes, and [`succession`] decides the steps of an elected replica before it leads.
 #![forbid(unsafe_code)]
 
 mod followers;
+pub mod integrity;
 mod leader;
 mod node_map;
 mod promises;

@@ -23,7 +23,6 @@ use ottla_machine::{Emit, LeaderEpoch, Level, Now, Offset};
 use ottla_protocol::ErrorCode;
 
 use super::CoordinatorHost;
-use crate::partition::FailedRepair;
 use crate::partition::coordinator::{CoordinatorStage, LoadState};
 use crate::partition::query::{PendingQuery, QueryKind, Requester};
 use crate::state::timers::ShardTimer;
@@ -139,7 +138,7 @@ impl CoordinatorHost<'_> {
     /// Reads at `from` again later, unless it is known to be corrupt and no repair can be expected.
     fn await_repair(&mut self, now: Now, slot: u32, from: Offset, fx: &mut ShardEffects) {
         let partition = &self.partitions[slot];
-        let is_final = partition.failed_repair == Some(FailedRepair::Unrepairable);
+        let is_final = partition.integrity.is_unrepairable();
         let hole = partition.open_log().and_then(|it| it.hole_at(from));
         match hole {
             Some(hole) if is_final => {

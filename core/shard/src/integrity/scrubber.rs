@@ -300,7 +300,8 @@ impl Scrubber<'_> {
         let generation = self.partitions.generation(pass.slot);
         let checkpoints = &mut self.dirs[dir].checkpoints;
         let cursor = pass.cursor.filter(|it| it.0 == generation).map(|it| it.1);
-        let hole = partition.has_holes.then(|| log.holes().next()).flatten();
+        let has_holes = partition.integrity.has_holes();
+        let hole = has_holes.then(|| log.holes().next()).flatten();
         let from = cursor.or_else(|| match checkpoints.scrub_position(&key) {
             _ if hole.is_some() && partition.is_scrubbed => None,
             ScrubPosition::At(offset) => Some(log.segment_base(offset).unwrap_or_default()),

@@ -62,7 +62,7 @@ impl<'a> ReplicaView<'a> {
             leaving: partition.leaving,
             damaged: partition.is_damaged(),
             truncating: partition.truncation.is_some(),
-            has_failed_repair: partition.failed_repair.is_some(),
+            has_failed_repair: partition.integrity.has_failed_repair(),
             flush_on_ack: partition.settings.durability.records == Promise::Flushed,
             phase: partition.phase(),
             leader_epoch: replica

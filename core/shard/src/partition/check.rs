@@ -18,6 +18,7 @@ impl Partition {
         replica.log().check_derived();
         replica.check_durability(self.settings.durability);
         self.check_role(replica);
+        self.integrity.check(self.integrity_view());
         self.unflushed.check(replica.log().flushed(), operations);
         if replica.promise() == Promise::Flushed
             && let Some(end) = replica.awaited()
@@ -90,7 +91,7 @@ impl Partition {
             });
         } else {
             assert!(
-                !is_elected || self.is_unconfirmed || self.settings.tiering.is_some(),
+                !is_elected || !self.integrity.may_lead() || self.settings.tiering.is_some(),
                 "{name}: the replica is elected, and has no reason not to lead"
             );
             assert_eq!(

@@ -51,7 +51,7 @@ impl Partition {
             high_watermark.plus(-1)
         );
         self.report_once(Level::Error, text, fx);
-        self.refused_truncation_in = Some(part.leader_epoch);
+        self.integrity.on_truncation_refused();
         if self.is_in_isr_or_elr() {
             fx.reply(ShardReply::Alter(self.proposal([self.node])));
         }
@@ -67,11 +67,6 @@ impl Partition {
         if is_earlier && may_be_elected && log.unconfirmed_end().is_none() {
             log.doubt_end();
         }
-    }
-
-    /// Whether the replica keeps committed records that its current leader lacks.
-    pub fn is_refusing_truncation(&self) -> bool {
-        self.refused_truncation_in == Some(self.metadata.leader_epoch)
     }
 
     /// Whether a truncation removes records from before an unclean election.

@@ -1,20 +1,33 @@
-//! A replica's holes and doubts, as its role and an operator see them.
-//!
-//! Invariants
-//! - A follower does not join the ISR with a hole that it may still fill, or that is not committed.
-//! - An operator's acceptance of a loss applies to one attempt and one leader epoch.
+//! Supplies a replica's `Integrity` with the facts about its metadata and its log, and applies the
+//! decisions about its holes and doubts.
 
 use std::ops::Range;
 
 use ottla_log::Log;
 use ottla_machine::{LeaderEpoch, Level, NodeId, Offset};
-use ottla_protocol::{HoleQuery, RepairStatus};
-use ottla_replica::succession::Waiver;
+use ottla_protocol::HoleQuery;
+use ottla_replica::integrity::{FollowerProgress, Role, View};
 
-use super::{FailedRepair, Partition};
+use super::{Partition, PartitionStage};
 use crate::{Answer, Follower, IsrProposal, ShardEffects};
 
 impl Partition {
+    /// The facts on which its `Integrity` decides.
+    pub fn integrity_view(&self) -> View {
+        let metadata = &self.metadata;
+        let log = self.replica().map(|it| it.log());
+        View {
+            role: match metadata.leader == self.node {
+                true if self.is_in_first_epoch() => Role::FirstLeader,
+                true => Role::Elected,
+                false if metadata.has_leader() && metadata.isr.contains(&self.node) => Role::InSync,
+                false => Role::OutOfSync,
+            },
+            is_replicated: self.is_replicated(),
+            has_unconfirmed_end: log.is_some_and(|it| it.unconfirmed_end().is_some()),
+        }
+    }
+
     /// The uncommitted offsets of its holes. A leader's followers cannot fetch them.
     pub fn uncommitted_holes(&self) -> impl Iterator<Item = Range<Offset>> {
         let holes = self.replica().into_iter().flat_map(|replica| {
@@ -22,6 +35,11 @@ impl Partition {
             holes.map(|it| it.start.max(replica.high_watermark())..it.end)
         });
         holes.filter(|it| !it.is_empty())
+    }
+
+    /// Whether it has any. This visits the segments only if the log has holes.
+    pub fn has_uncommitted_holes(&self) -> bool {
+        self.integrity.has_holes() && self.uncommitted_holes().next().is_some()
     }
 
     /// Whether an elected replica may still need records of this log that no audit covers, because
@@ -44,15 +62,14 @@ impl Partition {
 
     /// Whether the replica could not serve all that it would promise as a member of the ISR.
     pub fn is_unfit_for_isr(&self, log: &Log) -> bool {
-        let may_fill = self.failed_repair.is_none() || self.uncommitted_holes().next().is_some();
-        log.needs_replay() || self.has_holes && may_fill
+        log.needs_replay() || !self.integrity.may_join_isr(self.has_uncommitted_holes())
     }
 
     /// The ISR with which a leader makes way for a follower that cannot pass its hole. An eligible
     /// follower has all committed records, so the records from that hole on are not committed.
     pub fn isr_without_blocked_leader(&self) -> Option<Vec<NodeId>> {
-        self.failed_repair?;
-        let leader = self.replica()?.leader()?;
+        let leader = self.replica()?.leader();
+        let leader = leader.filter(|_| self.integrity.has_failed_repair())?;
         let is_blocked = |node: &NodeId| {
             let from = leader.fetch_offset(*node);
             from.is_some_and(|from| self.uncommitted_holes().any(|it| it.contains(&from)))
@@ -76,39 +93,26 @@ impl Partition {
         }
     }
 
-    /// Ends the doubt of a follower that has caught up with its leader's high watermark. That may
-    /// lag after an election, so it also needs the leader's own epoch, or all that the leader has.
+    /// Ends the doubt of a follower that has caught up with its leader's high watermark.
     pub fn confirm_end_at(&mut self, high_watermark: Offset, is_at_end: bool) {
-        let is_in_sync = self.metadata.isr.contains(&self.node);
-        let epoch = self.metadata.leader_epoch;
-        if let Some(replica) = self.replica_mut()
-            && replica.log().unconfirmed_end().is_some()
-            && is_in_sync
-            && (is_at_end || replica.log().latest_epoch() == epoch)
-            && (Offset(0)..=replica.promised()).contains(&high_watermark)
-        {
+        let view = self.integrity_view();
+        let PartitionStage::HasLog(replica) = &mut self.stage else {
+            return;
+        };
+        let progress = FollowerProgress {
+            has_committed_records: (Offset(0)..=replica.promised()).contains(&high_watermark),
+            has_leader_epoch: replica.log().latest_epoch() == self.metadata.leader_epoch,
+            is_at_end,
+        };
+        if self.integrity.on_fetched(view, progress) {
             replica.log_mut().confirm_end();
-            self.is_unconfirmed = false;
         }
     }
 
     /// Whether an idempotent producer may repeat a batch that is in a hole, and that will return.
     pub fn may_miss_duplicates(&self, log: &Log) -> bool {
-        let may_return = self.failed_repair != Some(FailedRepair::Unrepairable);
+        let may_return = !self.integrity.is_unrepairable();
         log.has_unreplayed_holes() && (self.is_replicated() && may_return || log.needs_replay())
-    }
-
-    /// Whether the last attempt to fill the holes has not reached this replica.
-    pub fn has_not_searched(&self, node: NodeId) -> bool {
-        let searched = self.searched.as_ref().filter(|_| self.has_holes);
-        searched.is_some_and(|all| all.iter().all(|it| it.0 != node))
-    }
-
-    /// Whether a candidate stops waiting for replicas that respond to probes, but not to its
-    /// repair.
-    pub fn has_given_up_search(&self, waiver: Waiver) -> bool {
-        let is_current = self.failed_repair_in == self.metadata.leader_epoch;
-        waiver != Waiver::None && self.failed_repair.is_some() && is_current
     }
 
     /// Whether a hole is filled, but the log has not been opened again since.
@@ -131,11 +135,7 @@ impl Partition {
 
     /// Gives up the records that no reachable replica has.
     pub fn accept_loss(&mut self, fx: &mut ShardEffects) {
-        self.accepts_loss |= self.has_holes;
-        if self.awaits_replicas {
-            self.waived_in = Some(self.metadata.leader_epoch);
-        }
-        if self.accepts_loss || self.awaits_replicas {
+        if self.integrity.on_loss_accepted() {
             let name = &self.dir_name;
             let text = format!("{name}: giving up the records that no reachable replica has");
             self.report_once(Level::Warn, text, fx);
@@ -144,14 +144,7 @@ impl Partition {
 
     /// The response to a query for its holes.
     pub fn list_hole(&self, log: &Log, HoleQuery(after): HoleQuery) -> Answer {
-        let is_candidate = self.is_unconfirmed && self.metadata.leader == self.node;
-        let is_waived = is_candidate && self.waived_in == Some(self.metadata.leader_epoch);
-        let status = RepairStatus {
-            has_failed: self.failed_repair.is_some(),
-            awaits_replicas: is_candidate && self.awaits_replicas,
-            has_unconfirmed_end: log.unconfirmed_end().is_some(),
-            accepts_loss: self.accepts_loss || is_waived && !self.has_holes,
-        };
+        let status = self.integrity.status(self.integrity_view());
         let hole = log.holes().find(|it| after < it.end.0 && !it.is_empty());
         let hole = hole.unwrap_or(Offset(-1)..Offset(-1));
         Answer::Offset {

@@ -51,6 +51,7 @@ use ottla_log::{Log, LogPhase, RemoteState, UncommittedMarkers};
 use ottla_machine::{Emit, LeaderEpoch, Level, Name, Names, NodeId, Offset, Time};
 use ottla_metadata::Partition as Metadata;
 use ottla_protocol::ErrorCode;
+use ottla_replica::integrity::Integrity;
 use ottla_replica::{Leader, Promise, Replica};
 
 use crate::log_dirs::log_dir::LogDirs;
@@ -101,15 +102,6 @@ pub(crate) enum Wait {
     Deleted(Offset),
     /// A manifest or another object has been downloaded.
     Remote,
-}
-
-/// The reason why the attempts to repair a log have failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FailedRepair {
-    /// A replica did not respond or has batches that do not fit, or a hole has not been tried.
-    Inconclusive,
-    /// No other replica has any batch of the holes.
-    Unrepairable,
 }
 
 /// The in-memory commit state of a replica whose log was closed for truncation or relocation.
@@ -173,34 +165,10 @@ pub(crate) struct Partition {
     pub left_isr_at: Option<Time>,
     /// The flushed offset in the replica's entry in the inventory.
     pub recorded_end: Offset,
-    /// Whether this process has yet to learn that the log lacks no committed record. Until then the
-    /// replica does not lead; see `comparison`.
-    pub is_unconfirmed: bool,
-    /// The leader epoch in which the replica keeps committed records that its leader lacks.
-    pub refused_truncation_in: Option<LeaderEpoch>,
-    /// Whether it replaces a lost replica, and so starts empty.
-    pub is_replacement: bool,
+    /// Its trust and holes.
+    pub integrity: Integrity,
     /// The consecutive attempts to open it in which a read has failed.
     pub failed_openings: u8,
-    /// Whether its log had holes at the last look, which saves a search through its segments.
-    pub has_holes: bool,
-    /// The replicas that the last attempt has asked for all of them, each with the first offset
-    /// there at which it has another leader epoch.
-    pub searched: Option<Vec<(NodeId, Option<Offset>)>>,
-    /// The leader epoch in which that attempt has started.
-    pub searched_in: LeaderEpoch,
-    /// Set once they have outlasted [`limits::REPAIR_ATTEMPTS`].
-    pub failed_repair: Option<FailedRepair>,
-    /// The leader epoch in which the last of those attempts has started.
-    pub failed_repair_in: LeaderEpoch,
-    /// Whether an operator has given up those that the next attempt cannot fill.
-    pub accepts_loss: bool,
-    /// Whether it is elected, and does not lead until silent replicas respond.
-    pub awaits_replicas: bool,
-    /// The leader epoch in which an operator has ended that wait.
-    pub waived_in: Option<LeaderEpoch>,
-    /// Whether it is corrupt only because another program has removed its files.
-    pub was_removed: bool,
     /// Whether the scrubber has verified it to its end in this process.
     pub is_scrubbed: bool,
     /// Whether it is about to open in another log directory. Appends wait until then.
@@ -268,19 +236,8 @@ impl Partition {
             followed_start: Offset(0),
             left_isr_at: None,
             recorded_end: Offset(0),
-            is_unconfirmed: true,
-            refused_truncation_in: None,
-            is_replacement: false,
+            integrity: Integrity::default(),
             failed_openings: 0,
-            has_holes: false,
-            searched: None,
-            searched_in: LeaderEpoch::NONE,
-            failed_repair: None,
-            failed_repair_in: LeaderEpoch::NONE,
-            accepts_loss: false,
-            awaits_replicas: false,
-            waived_in: None,
-            was_removed: false,
             is_scrubbed: false,
             relocating: false,
             next_aborts: Time::ZERO,

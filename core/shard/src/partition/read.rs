@@ -437,7 +437,7 @@ fn require_complete(
 ) -> Result<(), ErrorCode> {
     let is_consumer = !matches!(read.isolation, Isolation::Replica(_));
     let is_elected = partition.metadata.leader == partition.node;
-    let may_grow = is_elected && (partition.is_unconfirmed || partition.awaits_manifest());
+    let may_grow = is_elected && (!partition.integrity.may_lead() || partition.awaits_manifest());
     match is_consumer && (may_grow || replica.log().unconfirmed_end().is_some()) {
         true => Err(ErrorCode::NotLeaderOrFollower),
         false => Ok(()),

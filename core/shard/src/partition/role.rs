@@ -20,8 +20,8 @@ impl Partition {
         tickets: &mut Tickets,
         fx: &mut ShardEffects,
     ) -> (LeaderEpoch, LeaderEpoch) {
-        self.is_unconfirmed &= !self.is_complete_by_metadata();
-        self.awaits_replicas &= self.is_unconfirmed && self.metadata.leader == self.node;
+        let view = self.integrity_view();
+        self.integrity.on_role(view);
         let metadata = &self.metadata;
         let term = LeaderTerm {
             node: self.node,
@@ -32,8 +32,8 @@ impl Partition {
             min_insync_replicas: self.min_insync_replicas(),
         };
         let is_elected = metadata.leader == self.node;
-        let leads = is_elected && !self.awaits_manifest() && !self.is_unconfirmed;
-        if leads || !is_elected && self.is_complete_by_metadata() {
+        let leads = is_elected && !self.awaits_manifest() && self.integrity.may_lead();
+        if leads || !is_elected && view.shows_complete_log() {
             self.current_in = term.epoch;
         }
         if !is_elected || !self.settings.log.tiered {
@@ -62,20 +62,8 @@ impl Partition {
     /// Whether this replica acts as the leader towards the object store. A log that has yet to be
     /// compared may be incomplete, but a restore precedes the comparison.
     pub fn may_write_manifest(&self) -> bool {
-        let is_confirmed = !self.is_unconfirmed || self.is_complete_by_metadata();
-        self.metadata.leader == self.node && (is_confirmed || self.awaits_restore())
-    }
-
-    /// Whether the metadata alone shows that no other replica has committed records that this one
-    /// lacks. A restart removes a replica from the ISR, so one that follows in it has caught up.
-    fn is_complete_by_metadata(&self) -> bool {
-        let metadata = &self.metadata;
-        let log = self.replica().map(Replica::log);
-        match metadata.leader == self.node {
-            _ if log.is_some_and(|it| it.unconfirmed_end().is_some()) => false,
-            true => self.is_in_first_epoch() || !self.is_replicated(),
-            false => metadata.has_leader() && metadata.isr.contains(&self.node),
-        }
+        self.integrity.may_lead_as(self.integrity_view())
+            || self.metadata.leader == self.node && self.awaits_restore()
     }
 
     /// Whether the partition has had no election since its creation.

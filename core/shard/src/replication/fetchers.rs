@@ -435,11 +435,11 @@ impl Fetchers {
                 self.back_off(now, slot, limits::REPLICATION_BACKOFF_MS, timers);
                 return None;
             }
-            partition.refused_truncation_in = None;
+            partition.integrity.on_leader_accepted();
             partition.doubt_earlier_epoch(&part, target);
             return Some((slot, FetchAction::Truncate(target)));
         }
-        partition.refused_truncation_in = None;
+        partition.integrity.on_leader_accepted();
         if let Some(target) = restart_inside_batch(partition.open_log()?, &part) {
             return Some((slot, FetchAction::Truncate(target)));
         }

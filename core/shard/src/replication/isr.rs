@@ -131,7 +131,7 @@ impl IsrTracker {
         timers: &mut ShardTimers,
         fx: &mut ShardEffects,
     ) {
-        let may_resign = partitions[slot].failed_repair.is_some();
+        let may_resign = partitions[slot].integrity.has_failed_repair();
         if partitions[slot]
             .leader_mut()
             .is_some_and(|leader| may_resign || !is_member(leader, follower))
@@ -168,7 +168,7 @@ impl IsrTracker {
             return resign(partition, isr, fx);
         }
         // Without its followers, the leader would commit records that it cannot read.
-        let since = match partition.has_holes && partition.uncommitted_holes().next().is_some() {
+        let since = match partition.has_uncommitted_holes() {
             true => Time::ZERO,
             false => self.lags_before(now),
         };

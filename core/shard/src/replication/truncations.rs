@@ -51,7 +51,7 @@ impl Truncations {
     pub fn inspect(&self, partitions: &Partitions, out: &mut dyn Inspect) {
         let refusing = partitions
             .iter()
-            .filter(|(_, it)| it.is_refusing_truncation());
+            .filter(|(_, it)| it.integrity.is_refusing_truncation());
         out.gauge(
             "ottla_replicas_refusing_truncation",
             &[],

@@ -7,7 +7,6 @@ use ottla_protocol::ErrorCode;
 
 use crate::integrity::repair::RepairAction;
 use crate::integrity::scrubber::ScrubResult;
-use crate::partition::FailedRepair;
 use crate::partition::query::{PendingQuery, QueryBlocker, QueryKind};
 use crate::partition::truncation::TruncationTarget;
 use crate::reads::verified_reads::{UnverifiedRead, VerifiedRead};
@@ -195,7 +194,7 @@ impl Shard {
 
     /// Handles an open log whose directory, or a new file in it, another program has removed.
     pub(super) fn on_files_removed(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
-        self.partitions[slot].was_removed = true;
+        self.partitions[slot].integrity.on_files_removed();
         let why = "its directory or a file in it was removed while the node was running";
         self.abandon_log(now, slot, why, fx);
     }
@@ -209,12 +208,7 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
-        partition.has_holes = true;
-        partition.searched = None;
-        partition.failed_repair = partition
-            .failed_repair
-            .and(Some(FailedRepair::Inconclusive));
-        partition.accepts_loss = false;
+        partition.integrity.on_holes_found();
         let checkpoints = &mut self.dirs[partition.dir].checkpoints;
         checkpoints.rewind_scrub_position(&partition.key(), first.offsets.start);
         let mut why = format!(
@@ -260,7 +254,7 @@ impl Shard {
         match action {
             Some(RepairAction::ResumeCoordinator(slot)) => {
                 let partition = &self.partitions[slot];
-                if partition.has_holes && partition.settings.log.tiered {
+                if partition.integrity.has_holes() && partition.settings.log.tiered {
                     // Retention deletes a segment with a hole if the object store has it.
                     self.retention.restart();
                 }

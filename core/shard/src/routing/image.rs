@@ -145,6 +145,9 @@ impl Shard {
                 }
                 let before = std::mem::replace(&mut partition.metadata, metadata.clone());
                 self.isr.count_change(node, &before, metadata);
+                if before.leader_epoch != metadata.leader_epoch {
+                    partition.integrity.on_new_epoch();
+                }
                 if before.leader != metadata.leader {
                     partition.left_isr_at = None;
                 } else if before.isr.contains(&node) && !metadata.isr.contains(&node) {

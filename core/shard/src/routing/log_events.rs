@@ -174,9 +174,7 @@ impl Shard {
         partition.has_opened = true;
         let start = partition.replica().map(|it| it.log().start_offset());
         partition.followed_start = start.unwrap_or_default();
-        let log = partition.open_log();
-        let is_in_doubt = log.is_some_and(|it| it.unconfirmed_end().is_some());
-        partition.is_unconfirmed |= is_in_doubt;
+        partition.integrity.on_opened(partition.integrity_view());
         if self.shutdown.waits_for(slot) {
             return self.stop_log(now, slot, fx);
         }
@@ -243,7 +241,7 @@ impl Shard {
         let is_lost = |it: &&Partition| self.is_running() && it.is_lost(&self.dirs);
         match self.partitions.get(slot).filter(is_lost) {
             Some(partition) if partition.is_marked_lost() => {
-                if partition.was_removed && !partition.metadata.has_leader() {
+                if partition.integrity.was_removed() && !partition.metadata.has_leader() {
                     self.reopen_removed(slot);
                 } else if !partition.has_successor() {
                     self.partitions[slot].report_irreplaceable(fx);
@@ -267,9 +265,7 @@ impl Shard {
 
     /// Opens what is left of a log that no other replica can replace now.
     fn reopen_removed(&mut self, slot: u32) {
-        let partition = &mut self.partitions[slot];
-        partition.was_removed = false;
-        partition.is_unconfirmed = true;
+        self.partitions[slot].integrity.on_remains_reopened();
         self.opener.reopen(slot, &mut self.partitions);
     }
 
@@ -303,7 +299,7 @@ impl Shard {
         self.opener.finish_opening(partition);
         if let (true, Some(replica)) = (partition.leaving, partition.replica_mut()) {
             replica.log_mut().remove(fx);
-        } else if partition.was_removed && !partition.is_replicated() {
+        } else if partition.integrity.was_removed() && !partition.is_replicated() {
             fx.note(Level::Error, format!("{why}; opening what is left of it"));
             partition.mark_corrupt();
             self.reopen_removed(slot);

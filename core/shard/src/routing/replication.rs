@@ -114,7 +114,7 @@ impl Shard {
 
     /// Continues a replica's comparison with the other replicas, if it needs one.
     pub(super) fn compare(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
-        let needs_visit = |it: &Partition| it.is_unconfirmed || it.is_damaged();
+        let needs_visit = |it: &Partition| !it.integrity.may_lead() || it.is_damaged();
         let Some(image) = self.metadata.image().filter(|_| self.is_running()) else {
             return;
         };
@@ -129,18 +129,17 @@ impl Shard {
             dirs: &self.dirs,
             image,
         };
-        let was_waiting = view.partition.awaits_replicas;
+        let was_waiting = view.partition.integrity.awaits_replicas();
         let verdict = self.comparisons.advance(view, &mut self.timers, fx);
         let partition = &mut self.partitions[slot];
         match verdict {
-            None if partition.awaits_replicas && !was_waiting => {
+            None if partition.integrity.awaits_replicas() && !was_waiting => {
                 let why =
                     "its log may lack committed records, and other replicas have not responded";
                 self.repairs.on_found(now, partition, why, &mut self.timers);
             }
             None => {}
             Some(Verdict::Complete) => {
-                partition.is_unconfirmed = false;
                 let log = partition.open_log_mut();
                 log.expect("a candidate's log is open").confirm_end();
                 self.assume_role(now, slot, fx);
@@ -181,7 +180,7 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
-        if partition.has_not_searched(follower.node) {
+        if partition.integrity.has_missed(follower.node) {
             self.repairs.hurry(now, partition.id, &mut self.timers);
         }
         let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image());

@@ -38,7 +38,7 @@ pub(super) struct Progress {
 /// Whether the replica is elected, and does not lead yet for lack of a comparison.
 pub(super) fn is_needed(view: &ComparisonView<'_>) -> bool {
     let partition = &*view.partition;
-    partition.is_unconfirmed
+    !partition.integrity.may_lead()
         && partition.metadata.leader == partition.node
         && partition.is_open()
         && !partition.awaits_restore()
@@ -82,10 +82,7 @@ impl Comparison {
             requests.push((node, self.position(view.partition, log)));
         }
         self.is_stuck = matches!(step, Step::WaitForSilent | Step::WaitForBlocked(_));
-        // A waiting replica keeps trying the others. Only a fetch that succeeds ends its wait.
-        if !matches!(step, Step::Fetch(_)) {
-            view.partition.awaits_replicas = step == Step::WaitForSilent;
-        }
+        view.partition.integrity.on_step(step);
         self.perform(step, view.partition, end, fx)
     }
 
@@ -104,18 +101,13 @@ impl Comparison {
         // Without an epoch, the other replica cannot check that its log continues this one.
         let is_checked =
             log.latest_epoch() != LeaderEpoch::NONE || log.assigned() == log.start_offset();
-        let mut has_searched = partition.searched.is_some();
         let mut peers = Vec::new();
         for (&node, probed) in &self.peers {
             let is_eligible = metadata.isr.contains(&node) || metadata.elr.contains(&node);
             let mut state = probed.state(node, self.since, view);
             if let PeerState::Log(other) = &mut state {
                 self.progress.committed = self.progress.committed.max(other.high_watermark);
-                let searched = partition.searched.iter().flatten().find(|it| it.0 == node);
-                // Under an earlier leader, that replica may have fetched the records since.
-                let searched = searched.filter(|_| partition.searched_in == self.leader_epoch);
-                has_searched &= searched.is_some();
-                other.diverges_at = searched.and_then(|it| it.1);
+                other.diverges_at = partition.integrity.divergence(node);
                 if !is_checked && !is_eligible {
                     other.supply = Supply::Diverged;
                 }
@@ -126,14 +118,14 @@ impl Comparison {
                 state,
             });
         }
-        let waiver = waiver(partition, log);
+        let waiver = partition.integrity.waiver(topic_waiver(partition, log));
         let candidate = Candidate {
             end: log.assigned(),
             committed: self.progress.committed.max(log.high_watermark()),
             unconfirmed_end: log.unconfirmed_end(),
             holes: &Vec::from_iter(log.holes()),
             guessed_holes: &Vec::from_iter(log.guessed_holes()),
-            has_searched: has_searched || partition.has_given_up_search(waiver),
+            has_searched: partition.integrity.has_searched(&peers, waiver),
             min_isr: partition.min_insync_replicas(),
             waiver,
             peers: &peers,
@@ -251,7 +243,9 @@ impl Comparison {
         let end = replica.log().assigned();
         self.progress.appended = end;
         self.progress.has_fetched |= from < end;
-        partition.awaits_replicas &= from == end;
+        if from != end {
+            partition.integrity.on_log_continued();
+        }
         partition.request_promise(end);
         // The response may have had no space left for this partition.
         let is_empty = fetched
@@ -292,14 +286,14 @@ fn placed_prefix(
     (len, false)
 }
 
-fn waiver(partition: &Partition, log: &Log) -> Waiver {
+/// The waiver that follows from the topic's configuration.
+fn topic_waiver(partition: &Partition, log: &Log) -> Waiver {
     // Such a topic has promised nothing beyond its last sync.
     let is_relaxed = partition.settings.durability.records == Promise::Written
         && log.unconfirmed_end() <= Some(log.assigned());
-    let is_accepted = partition.waived_in == Some(partition.metadata.leader_epoch);
     if partition.settings.allows_unclean_elections {
         Waiver::All
-    } else if is_accepted || is_relaxed && log.unconfirmed_end().is_some() {
+    } else if is_relaxed && log.unconfirmed_end().is_some() {
         Waiver::SilentPeers
     } else {
         Waiver::None

@@ -19,6 +19,7 @@ use ottla_log::limits::REPAIR_BYTES;
 use ottla_log::{Audit, CorruptRange, FillPart, Log, Unusable};
 use ottla_machine::{DiskOp, DiskOutput, Fault, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::ErrorCode;
+use ottla_replica::integrity::{AttemptReport, Integrity, Remainder};
 
 use super::copy::{CopyFailure, SegmentCopy};
 use super::search::Search;
@@ -53,6 +54,7 @@ enum AttemptStage {
 /// What an attempt borrows for one event.
 pub(super) struct AttemptContext<'a> {
     pub log: &'a mut Log,
+    pub integrity: &'a Integrity,
     pub operations: &'a mut Operations,
     pub fx: &'a mut ShardEffects,
 }
@@ -62,23 +64,21 @@ pub(super) struct Attempt {
     partition: PartitionId,
     dir: usize,
     /// The replicas to fetch from.
-    pub peers: Vec<NodeId>,
+    peers: Vec<NodeId>,
     /// The replicas that have all committed records.
     pub eligible: Vec<NodeId>,
     /// The replicas that may be audited.
     pub auditable: Vec<NodeId>,
-    /// Whether an operator has given up the records that no replica has.
-    pub accepts_loss: bool,
     /// The replicas whose batches were intact but did not fit.
     pub different: BTreeSet<NodeId>,
     /// The replicas that have another leader epoch in a hole, with the first such offset.
-    pub diverged: BTreeMap<NodeId, Offset>,
+    diverged: BTreeMap<NodeId, Offset>,
     /// The replicas that did not tell whether they have the batches.
     pub silent: BTreeSet<NodeId>,
     /// Whether a replica has batches that only an accepted loss would take.
-    pub has_unused_batches: bool,
+    has_unused_batches: bool,
     /// Whether a local obstacle has kept it from trying some hole.
-    pub is_incomplete: bool,
+    is_incomplete: bool,
     pub has_replaced_segment: bool,
     /// The base offset from which segments have not been tried.
     next_base: Offset,
@@ -98,7 +98,6 @@ impl Attempt {
             peers,
             eligible: Vec::new(),
             auditable: Vec::new(),
-            accepts_loss: false,
             different: BTreeSet::new(),
             diverged: BTreeMap::new(),
             silent: BTreeSet::new(),
@@ -125,6 +124,21 @@ impl Attempt {
 
     pub fn is_auditing(&self) -> bool {
         matches!(self.stage, AttemptStage::Auditing(..))
+    }
+
+    /// The result of the finished attempt, which has run on `node`.
+    pub fn report(&self, node: NodeId, remainder: Remainder) -> AttemptReport {
+        let responded = self.peers.iter().filter(|it| !self.silent.contains(it));
+        let with_divergence = |it: &NodeId| (*it, self.diverged.get(it).copied());
+        AttemptReport {
+            responded: responded.map(with_divergence).collect(),
+            is_complete: !self.is_incomplete,
+            // An operator can still accept the batches that do not fit.
+            may_find_more: self.silent.iter().any(|it| *it != node)
+                || !self.different.is_empty()
+                || self.has_unused_batches,
+            remainder,
+        }
     }
 
     /// Starts the attempt, or continues it after a wait for the log.
@@ -179,7 +193,7 @@ impl Attempt {
                 AttemptStage::BetweenHoles => match self.holes.pop_front() {
                     Some(hole) => {
                         copy.begin_hole(&hole);
-                        let mut fill = cx.log.begin_fill(&hole, self.accepts_loss);
+                        let mut fill = cx.log.begin_fill(&hole, cx.integrity.is_giving_up());
                         fill.follow_epoch(self.filled_epoch);
                         let is_committed = hole.offsets.end <= cx.log.high_watermark();
                         let has_history = |it| is_committed && self.eligible.contains(it);

@@ -14,6 +14,18 @@ use ottla_machine::{Emit, Inspect, Level, Name, Time, sometimes};
 use crate::partition::Partition;
 use crate::{PartitionId, ShardEffects, ShardReply, limits};
 
+/// The most drastic measure of an incident, which its last message names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Remedy {
+    None,
+    /// An attempt has replaced a segment.
+    Filled,
+    /// An operator has given up some records.
+    GivenUp,
+    /// The replica was taken out of service, so that all its records are fetched again.
+    Replaced,
+}
+
 /// A replica that is corrupt or lost now.
 #[derive(Clone, Debug)]
 pub(super) struct Incident {
@@ -21,15 +33,17 @@ pub(super) struct Incident {
     why: String,
     /// Whether the node has no means to repair it now.
     pub needs_operator: bool,
-    /// Whether it was taken out of service, so that all its records are fetched again.
-    pub is_lost: bool,
-    pub has_replaced_segment: bool,
-    /// Whether an operator has given up some of its records.
-    pub has_lost_records: bool,
-    pub findings: u64,
+    pub remedy: Remedy,
     /// The consecutive attempts that have left corruption.
     pub failures: u32,
     pub retry_at: Time,
+}
+
+impl Incident {
+    /// Whether the repair has failed if one more attempt leaves corruption.
+    pub fn is_at_last_retry(&self) -> bool {
+        limits::REPAIR_ATTEMPTS <= self.failures + 1
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -58,36 +72,39 @@ impl Incidents {
                 name: partition.dir_name.clone(),
                 why: why[..why.floor_char_boundary(limits::REPORTED_REASON_BYTES)].to_owned(),
                 needs_operator: partition.is_damaged() && !partition.is_replicated(),
-                is_lost: false,
-                has_replaced_segment: false,
-                has_lost_records: false,
-                findings: 0,
+                remedy: Remedy::None,
                 failures: 0,
                 retry_at: Time::ZERO,
             }
         });
-        incident.is_lost |= partition.is_damaged();
+        if partition.is_damaged() {
+            incident.remedy = Remedy::Replaced;
+        }
         incident.retry_at = Time::ZERO;
-        incident.findings += 1;
     }
 
     /// Ends the incident of a replica that is intact again.
     pub fn on_intact(&mut self, id: PartitionId, fx: &mut ShardEffects) {
         let incident = self.open.remove(&id).expect("the incident is open");
         let name = &incident.name;
-        let how = if incident.is_lost {
-            self.replaced += 1;
-            "the replica was fetched again and is in sync"
-        } else if incident.has_lost_records {
-            let text = format!("{name}: the records that no replica had were given up");
-            return fx.note(Level::Warn, text);
-        } else if incident.has_replaced_segment {
-            sometimes!(fx, "a replica was repaired with another replica's batches");
-            self.patched += 1;
-            "the holes were filled"
-        } else {
-            let text = format!("{name}: the corrupt records are deleted or readable again");
-            return fx.note(Level::Info, text);
+        let how = match incident.remedy {
+            Remedy::Replaced => {
+                self.replaced += 1;
+                "the replica was fetched again and is in sync"
+            }
+            Remedy::GivenUp => {
+                let text = format!("{name}: the records that no replica had were given up");
+                return fx.note(Level::Warn, text);
+            }
+            Remedy::Filled => {
+                sometimes!(fx, "a replica was repaired with another replica's batches");
+                self.patched += 1;
+                "the holes were filled"
+            }
+            Remedy::None => {
+                let text = format!("{name}: the corrupt records are deleted or readable again");
+                return fx.note(Level::Info, text);
+            }
         };
         fx.note(Level::Info, format!("{name}: repaired: {how}"));
         self.repaired.push_front(incident);

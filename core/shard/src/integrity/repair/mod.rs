@@ -3,14 +3,12 @@
 //! A log keeps its role and serves its intact records, while `attempt` finds the missing batches
 //! (`search`) and writes them (`copy`). If the batches of a compacted log do not fit, the replica
 //! is given up as lost (`opener::lost`). `incidents` records all of this, and `strays` removes the
-//! old directories.
+//! old directories. The replica's `Integrity` decides when a repair has failed or gives records up.
 //!
 //! Invariants
 //! - An open replica is given up only if an in-sync or eligible replica has just shown that it has
 //!   intact batches for all committed offsets.
 //! - Attempts never stop while a replicated log has holes, because another replica may return.
-//! - A log is unrepairable only if its last attempt has asked every replica for every known hole.
-//! - A loss is accepted only after the repair has failed, and only on an operator's request.
 
 mod attempt;
 mod copy;
@@ -18,20 +16,19 @@ mod incidents;
 mod search;
 mod strays;
 
-use ottla_machine::{
-    DiskOutput, Emit, Fault, Inspect, LeaderEpoch, Level, NodeId, Now, Offset, Time,
-};
+use ottla_machine::{DiskOutput, Emit, Fault, Inspect, Level, NodeId, Now, Offset, Time};
 use ottla_metadata::Image;
+use ottla_replica::integrity::Remainder;
 
 pub(crate) use strays::Strays;
 
 use crate::log_dirs::log_dir::LogDirs;
-use crate::partition::{FailedRepair, Partition, Partitions};
+use crate::partition::{Partition, PartitionStage, Partitions};
 use crate::state::operations::Operations;
 use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{PartitionId, RepairResponse, ShardEffects, limits};
 use attempt::{Attempt, AttemptContext, AttemptEnd};
-use incidents::Incidents;
+use incidents::{Incidents, Remedy};
 
 /// A request to another subsystem.
 pub(crate) enum RepairAction {
@@ -50,18 +47,14 @@ struct Running {
     generation: u32,
     dir: usize,
     started: Time,
-    /// The partition's leader epoch at that time.
-    leader_epoch: LeaderEpoch,
-    /// The incident's number of findings at that time.
-    findings: u64,
     attempt: Attempt,
 }
 
 impl Running {
-    /// The time of the next attempt, if this one fails after that many others.
-    fn retry_at(&self, now: Now, partition: &Partition, failures: u32) -> Time {
-        // An operator has accepted a loss that this attempt could not give up yet.
-        let backoff_ms = match partition.accepts_loss && !self.attempt.accepts_loss {
+    /// The time of the next attempt, if this one fails after that many others. It `is_awaited` if
+    /// an operator has accepted a loss that this attempt could not give up yet.
+    fn retry_at(&self, now: Now, is_awaited: bool, failures: u32) -> Time {
+        let backoff_ms = match is_awaited {
             true => limits::REPLICATION_BACKOFF_MS,
             false => limits::REPAIR_BACKOFF_MS << failures.min(limits::REPAIR_DOUBLINGS),
         };
@@ -178,22 +171,21 @@ impl Repairer<'_> {
         }
         let log = partition.open_log()?;
         if log.holes().next().is_some() {
-            // The only replica has nothing more to try.
-            let is_final = !partition.is_replicated() && partition.searched.is_some();
-            let has_work = !is_final || partition.accepts_loss;
+            let has_work = partition
+                .integrity
+                .needs_attempt(partition.integrity_view());
             let can_start = self.moving != Some(slot) && !self.dirs[partition.dir].stalled;
             return (has_work && can_start).then_some((incident.retry_at, slot));
         }
-        incident.needs_operator = partition.awaits_replicas;
-        let is_restored = !incident.is_lost || partition.metadata.isr.contains(&partition.node);
+        let is_waiting = partition.integrity.awaits_replicas();
+        incident.needs_operator = is_waiting;
+        let is_restored =
+            incident.remedy != Remedy::Replaced || partition.metadata.isr.contains(&partition.node);
         let is_running = self.state.running.as_ref().is_some_and(|it| it.id == id);
-        if !is_running && is_restored && !partition.awaits_replicas {
+        if !is_running && is_restored && !is_waiting {
             incidents.on_intact(id, fx);
         }
-        let partition = &mut self.partitions[slot];
-        partition.failed_repair = None;
-        partition.accepts_loss = false;
-        if std::mem::take(&mut partition.has_holes) {
+        if self.partitions[slot].integrity.on_holes_gone() {
             // A follower may join the ISR now.
             self.partitions.mark_dirty(slot);
         }
@@ -213,7 +205,7 @@ impl Repairer<'_> {
         let mut attempt = Attempt::new(partition.id, partition.dir, peers);
         attempt.eligible.extend(other_candidates(partition));
         // The first responses may lack the batches, because a follower lags or is being repaired.
-        if limits::REPAIR_ATTEMPTS <= self.state.incidents.open[&partition.id].failures + 1 {
+        if self.state.incidents.open[&partition.id].is_at_last_retry() {
             let committed = partition
                 .replica()
                 .map_or(Offset(0), |it| it.high_watermark());
@@ -221,8 +213,6 @@ impl Repairer<'_> {
         }
         let awaits_store = partition.may_write_manifest()
             && partition.open_log().is_some_and(|it| it.awaits_cover());
-        let has_tried_all = partition.failed_repair.is_some() && !awaits_store;
-        attempt.accepts_loss = partition.accepts_loss && has_tried_all;
         attempt.silent.extend(silent);
         self.state.running = Some(Running {
             id: partition.id,
@@ -230,12 +220,11 @@ impl Repairer<'_> {
             generation: self.partitions.generation(slot),
             dir: partition.dir,
             started: now.mono,
-            leader_epoch: metadata.leader_epoch,
-            findings: self.state.incidents.open[&partition.id].findings,
             attempt,
         });
-        // Only a durable segment is replaced.
         let partition = &mut self.partitions[slot];
+        partition.integrity.on_attempt_started(awaits_store);
+        // Only a durable segment is replaced.
         let written = partition.open_log().map(|it| it.written());
         partition
             .unflushed
@@ -271,18 +260,18 @@ impl Repairer<'_> {
         handle: impl FnOnce(&mut Attempt, &mut AttemptContext<'_>) -> Option<AttemptEnd>,
     ) -> Option<RepairAction> {
         let mut running = self.state.running.take()?;
+        let slot = running.slot;
         let is_online = !self.dirs[running.dir].offline;
         let is_current = is_online && self.partitions.is_current(running.slot, running.generation);
-        let log = self
-            .partitions
-            .get_mut(running.slot)
-            .and_then(Partition::open_log_mut);
+        let partition = self.partitions.get_mut(running.slot);
         let mut action = None;
-        if let (Some(log), true) = (log, is_current) {
-            let operations = &mut *self.operations;
+        if let Some(partition) = partition.filter(|it| is_current && it.is_open())
+            && let PartitionStage::HasLog(replica) = &mut partition.stage
+        {
             let mut cx = AttemptContext {
-                log,
-                operations,
+                log: replica.log_mut(),
+                integrity: &partition.integrity,
+                operations: self.operations,
                 fx,
             };
             let end = handle(&mut running.attempt, &mut cx);
@@ -294,11 +283,15 @@ impl Repairer<'_> {
         } else if is_online {
             running.attempt.discard_copy(false, self.operations, fx);
         }
-        match self.state.running {
-            Some(_) => self.schedule(now),
-            // Another log may be due.
-            None => (self.timers).set(ShardTimer::Repair, Some(now.mono.after_ms(1))),
+        if self.state.running.is_some() {
+            self.schedule(now);
+            return action;
         }
+        if let Some(partition) = self.partitions.get_mut(slot) {
+            partition.integrity.on_attempt_abandoned();
+        }
+        // Another log may be due.
+        (self.timers).set(ShardTimer::Repair, Some(now.mono.after_ms(1)));
         action
     }
 
@@ -312,10 +305,9 @@ impl Repairer<'_> {
         let partition = &mut self.partitions[running.slot];
         match end {
             AttemptEnd::DiskFailed => return Some(RepairAction::TakeOffline(running.dir)),
-            // A replica that refuses to truncate has records that the audited one lacks.
             AttemptEnd::Audited(node, end)
                 if replacements(partition, end).any(|it| *it == node)
-                    && partition.refused_truncation_in.is_none()
+                    && partition.integrity.may_be_replaced()
                     && !partition.may_complete_leader()
                     && self.moving != Some(running.slot) =>
             {
@@ -324,46 +316,35 @@ impl Repairer<'_> {
             AttemptEnd::Audited(..) | AttemptEnd::Done => {}
         }
         let attempt = &running.attempt;
-        let is_given_up = partition.accepts_loss || attempt.accepts_loss;
+        let is_accepted = partition.integrity.accepts_loss();
+        let has_given_up = partition.integrity.is_giving_up();
         let incident = self.state.incidents.open.get_mut(&running.id)?;
-        incident.has_replaced_segment |= attempt.has_replaced_segment;
-        incident.has_lost_records |= attempt.has_replaced_segment && attempt.accepts_loss;
-        // A hole that was found during the attempt has not been tried.
-        let has_tried_all = !attempt.is_incomplete && incident.findings == running.findings;
-        if has_tried_all {
-            let with_divergence = |it: &NodeId| (*it, attempt.diverged.get(it).copied());
-            let responded = attempt
-                .peers
-                .iter()
-                .filter(|it| !attempt.silent.contains(it));
-            partition.searched = Some(responded.map(with_divergence).collect());
-            partition.searched_in = running.leader_epoch;
-            partition.accepts_loss &= !attempt.accepts_loss;
+        if attempt.has_replaced_segment {
+            incident.remedy = incident.remedy.max(match has_given_up {
+                true => Remedy::GivenUp,
+                false => Remedy::Filled,
+            });
+            // While attempts fill some holes, an operator must not be told to give up the others.
+            incident.failures = 0;
         }
-        if partition.open_log()?.holes().next().is_none() {
+        let remainder = match partition.open_log()?.holes().next() {
+            None => Remainder::Nothing,
+            Some(_) if incident.is_at_last_retry() => Remainder::Exhausted,
+            Some(_) => Remainder::Retry,
+        };
+        let report = attempt.report(partition.node, remainder);
+        let view = partition.integrity_view();
+        let has_failed = partition.integrity.on_attempt_ended(view, report);
+        if remainder == Remainder::Nothing {
             incident.failures = 0;
             self.review(running.id, fx);
         } else {
-            // While attempts fill some holes, an operator must not be told to give up the others.
-            if attempt.has_replaced_segment {
-                incident.failures = 0;
-            }
-            incident.retry_at = running.retry_at(now, partition, incident.failures);
+            let is_awaited = is_accepted && !has_given_up;
+            incident.retry_at = running.retry_at(now, is_awaited, incident.failures);
             incident.failures += 1;
-            let is_final = !partition.is_replicated() && partition.searched.is_some();
-            if is_final || limits::REPAIR_ATTEMPTS <= incident.failures {
-                // An operator can still accept the batches that do not fit.
-                let may_return = attempt.silent.iter().any(|it| *it != partition.node)
-                    || !attempt.different.is_empty()
-                    || attempt.has_unused_batches;
-                partition.failed_repair = Some(match may_return || !has_tried_all {
-                    true => FailedRepair::Inconclusive,
-                    false => FailedRepair::Unrepairable,
-                });
-                partition.failed_repair_in = running.leader_epoch;
-                if !std::mem::replace(&mut incident.needs_operator, true) && !is_given_up {
-                    report_unrepairable(partition, attempt, fx);
-                }
+            let is_new = has_failed && !std::mem::replace(&mut incident.needs_operator, true);
+            if is_new && !is_accepted && !has_given_up {
+                report_unrepairable(partition, attempt, fx);
             }
         }
         self.state.incidents.publish(fx);

@@ -77,7 +77,7 @@ impl Opener {
         partitions.renew(slot);
         let owner = partitions.log_owner(slot);
         let partition = &mut partitions[slot];
-        partition.is_replacement = true;
+        partition.integrity.on_replaced();
         partition.names = self.file_names();
         (partition.truncation, partition.before_reopening) = (None, None);
         partition.remote_state = None;
@@ -85,8 +85,6 @@ impl Opener {
         partition.unflushed = Unflushed::default();
         partition.last_report.clear();
         partition.failed_openings = 0;
-        partition.failed_repair = None;
-        partition.was_removed = false;
         let dir = &mut dirs[partition.dir];
         if has_files {
             // The inventory keeps describing them until the rename has succeeded.

@@ -48,10 +48,10 @@ impl Opener {
         }
         partition.opening = true;
         openings.count += 1;
-        if partition.is_replacement && self.found.contains_key(&name) {
+        if partition.integrity.is_replacement() && self.found.contains_key(&name) {
             // The rename has failed, and the new log must not start among the old segments.
             partition.set_lost_files_aside(now, owner, dir.dir, fx);
-        } else if partition.is_replacement {
+        } else if partition.integrity.is_replacement() {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         } else if self.found.contains_key(&name) && partition.may_be_outdated_copy(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
@@ -92,7 +92,7 @@ impl Opener {
                 partition.stage = PartitionStage::AwaitingName;
                 self.found.remove(&name);
                 self.finish_opening(partition);
-                let origin = match partition.is_replacement {
+                let origin = match partition.integrity.is_replacement() {
                     true => "holds a lost replica that will be fetched again",
                     false => "belongs to an earlier topic with this name",
                 };
@@ -205,7 +205,7 @@ impl Opener {
             _ => dir.checkpoints.offsets_of(&partition.key()),
         };
         sometimes!(fx, "a log started to recover after a crash", if matches!(start, Start::Recover { .. }) && partition.truncation.is_none());
-        partition.is_replacement = false;
+        partition.integrity.on_log_created();
         let config = partition.settings.log_config(partition.id);
         let mut log = match &mut partition.truncation {
             Some(truncation) => {
