@@ -301,7 +301,10 @@ impl Shard {
 
     fn on_delivered(&mut self, delivered: Delivered) {
         if let Some(slot) = self.partitions.slot_of(delivered.partition) {
-            self.partitions[slot].traffic.delivered(delivered);
+            self.partitions[slot]
+                .diagnostics
+                .traffic
+                .delivered(delivered);
         }
     }
 

@@ -84,7 +84,7 @@ impl ShardShutdown {
         let stays = !partition.leaving;
         // A log that waits for truncation was recovered in this run, and is intact until that
         // starts.
-        let truncation = partition.truncation.filter(|_| stays);
+        let truncation = partition.reopening.truncation().filter(|_| stays);
         let needs_recovery = stays && truncation.map_or(!dirs.was_clean(), |it| it.started);
         let replica = match &mut partition.stage {
             PartitionStage::HasLog(replica) => replica,
@@ -116,15 +116,15 @@ impl ShardShutdown {
                 partitions.mark_dirty(slot);
             }
             LogPhase::Offline(_) | LogPhase::Corrupt => self.unclean = true,
-            LogPhase::Closing if partition.relocating || truncation.is_some() => {
+            LogPhase::Closing if partition.reopening.is_relocating() || truncation.is_some() => {
                 replica.log_mut().stop(now, fx);
-                partition.truncation = None;
+                partition.reopening.cancel_truncation();
                 self.closing.insert(slot);
                 partitions.mark_dirty(slot);
             }
             // The truncation is cancelled, so the checkpoints get the log's actual offsets again.
             LogPhase::Closed if truncation.is_some() => {
-                partition.truncation = None;
+                partition.reopening.cancel_truncation();
                 partitions.mark_offsets_changed(slot);
             }
             // Its topic is deleted.

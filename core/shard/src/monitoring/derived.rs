@@ -24,7 +24,7 @@ impl Shard {
         for (slot, partition) in self.partitions.iter() {
             self.check_slot(slot, partition);
             replicas[partition.dir] += 1;
-            cached += partition.cached;
+            cached += partition.tail.bytes();
         }
         for (dir, count) in self.dirs.iter().zip(replicas) {
             assert_eq!(dir.replicas, count, "{} miscounts its replicas", dir.name);

@@ -63,7 +63,7 @@ fn by_topic(partitions: &Partitions) -> BTreeMap<&str, TopicTotals<'_>> {
     {
         let topic = topics.entry(&partition.topic).or_default();
         topic.partitions.push(partition);
-        topic.traffic.add(&partition.traffic);
+        topic.traffic.add(&partition.diagnostics.traffic);
         topic.size += partition
             .replica()
             .map_or(0, |replica| replica.log().size());

@@ -61,7 +61,7 @@ impl<'a> ReplicaView<'a> {
             topic: &partition.topic,
             leaving: partition.leaving,
             damaged: partition.is_damaged(),
-            truncating: partition.truncation.is_some(),
+            truncating: partition.reopening.is_truncating(),
             has_failed_repair: partition.integrity.has_failed_repair(),
             flush_on_ack: partition.settings.durability.records == Promise::Flushed,
             phase: partition.phase(),
@@ -133,7 +133,7 @@ impl Shard {
     pub fn oldest_append_times(&self, id: PartitionId) -> AppendTimes {
         let slot = self.partitions.slot_of(id);
         slot.map_or(AppendTimes::PENDING, |it| {
-            self.partitions[it].progress.oldest()
+            self.partitions[it].diagnostics.progress.oldest()
         })
     }
 
@@ -218,7 +218,11 @@ impl Shard {
     /// Panics if an invariant is violated.
     pub fn check(&self) {
         self.check_partitions(self.partitions.iter());
-        let opening = self.partitions.iter().filter(|(_, it)| it.opening).count();
+        let opening = self
+            .partitions
+            .iter()
+            .filter(|(_, it)| it.opening.is_in_progress())
+            .count();
         assert_eq!(
             opening,
             self.opener.opening(),

@@ -67,7 +67,7 @@ impl Partition {
     fn next_append(&self, now: Now, rejected: &mut RejectedBatches) -> Option<AppendStep> {
         let replica = self
             .replica()
-            .filter(|_| self.is_open() && !self.relocating)?;
+            .filter(|_| self.is_open() && !self.reopening.is_relocating())?;
         let (_, append) = self.appends.front()?;
         if let Err(error) = self.validate_front(rejected) {
             return Some(AppendStep::Reject(error));
@@ -191,7 +191,7 @@ impl Appender<'_> {
             return;
         }
         // During a move, the batch stays queued, and is validated again afterwards.
-        if is_same_log && !partition.relocating {
+        if is_same_log && !partition.reopening.is_relocating() {
             match partition.validate_front(&mut self.tickets.rejected) {
                 Ok(()) => self.append_validated(now, job.slot, validated, fx),
                 Err(error) => self.reject_front(job.slot, error, fx),
@@ -244,7 +244,10 @@ impl Appender<'_> {
             self.partitions.appends += 1;
             self.partitions.mark_dirty(slot);
         } else {
-            partition.traffic.appended(&appended, append.records.len());
+            partition
+                .diagnostics
+                .traffic
+                .appended(&appended, append.records.len());
             self.partitions.appended_bytes += append.records.len() as u64;
             self.partitions.on_appended(slot);
         }

@@ -27,7 +27,7 @@ impl Partition {
             self.unflushed.check_wanted(end);
         }
         assert_eq!(
-            self.flush_timer,
+            self.schedule.has_flush_timer,
             timers.has(ShardTimer::Flush(slot)),
             "{name}: the flag of the flush.ms timer is wrong"
         );
@@ -38,7 +38,7 @@ impl Partition {
             !is_joining || timers.has(ShardTimer::Joining(slot)),
             "{name}: the high watermark waits for a joining replica without a timeout"
         );
-        if !self.dirty {
+        if !self.schedule.is_dirty {
             self.check_settled(replica);
             assert!(
                 replica.log().deadline().is_none() || timers.has(ShardTimer::Log(slot)),
@@ -57,14 +57,14 @@ impl Partition {
             stored.recovery_point,
             log.flushed()
         );
-        if !self.dirty && !self.offsets_changed {
+        if !self.schedule.is_dirty && !self.schedule.has_changed_offsets {
             assert_eq!(
                 stored.log_start,
                 log.recorded_start(),
                 "{name}: no checkpoint will store its log start offset"
             );
             assert_eq!(
-                self.recorded_end,
+                self.recorded.end(),
                 log.flushed(),
                 "{name}: no inventory will store its flushed offset"
             );

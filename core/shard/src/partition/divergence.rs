@@ -78,7 +78,7 @@ impl Partition {
         if log.assigned() <= end {
             return false; // the leader has deleted these records
         }
-        if let Some(state) = &self.remote_state {
+        if let Some(state) = self.reopening.remote_state() {
             return state.contradicts(log);
         }
         let own = log.latest_epoch();

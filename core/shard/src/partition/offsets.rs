@@ -12,13 +12,44 @@ use crate::ShardEffects;
 use crate::log_dirs::checkpoints::Checkpoints;
 use crate::log_dirs::log_dir::{LogDir, LogDirs};
 
+/// The offsets that the checkpoints have, or are about to have, for one replica.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RecordedOffsets {
+    end: Offset,
+    /// The log start offset that is durable, or that `durable_start` waits for. As the leader, the
+    /// replica may have raised the real one since, in memory only.
+    followed_start: Offset,
+    /// A follower's durable log start offset, until this save makes a newer one durable.
+    durable_start: Option<(u64, Offset)>,
+}
+
+impl RecordedOffsets {
+    /// The log has opened with this start offset.
+    pub fn on_opened(&mut self, start: Offset) {
+        self.followed_start = start;
+    }
+
+    /// The flushed offset in the replica's entry in the inventory.
+    pub fn end(&self) -> Offset {
+        self.end
+    }
+
+    /// The log start offset that a follower may report to its leader.
+    pub fn durable_start(&self, checkpoints: &Checkpoints) -> Offset {
+        match self.durable_start {
+            Some((save, durable)) if !checkpoints.has_saved(save) => durable,
+            _ => self.followed_start,
+        }
+    }
+}
+
 impl Partition {
     /// Puts the replica's current offsets into its log directory's checkpoints.
     pub fn record_offsets(&mut self, dirs: &mut LogDirs, fx: &ShardEffects) {
         // A truncation has already recorded the offsets that the log will have. A log that was
         // stopped while it opened or reopened has none.
-        let reopens = self.truncation.is_some() || self.before_reopening.is_some();
-        let is_loaded = self.has_opened && self.phase() != Some(LogPhase::Opening);
+        let reopens = self.reopening.is_truncating() || self.reopening.commits().is_some();
+        let is_loaded = self.opening.has_opened() && self.phase() != Some(LogPhase::Opening);
         if self.leaving || reopens || !is_loaded {
             return;
         }
@@ -41,7 +72,7 @@ impl Partition {
         };
         let recovery_point = log.recovery_point();
         plant!(fx, "checkpoint-before-sync" => let recovery_point = log.written());
-        self.recorded_end = entry.log.end;
+        self.recorded.end = entry.log.end;
         checkpoints.put(&key, recovery_point, entry);
         replica.log_mut().pin(checkpoints.pins(&key));
     }
@@ -78,7 +109,8 @@ impl Partition {
 
     /// What opening may expect of the other replicas, if it can rely on any.
     pub fn peers(&self, dirs: &LogDirs) -> Option<Peers> {
-        let extends = self.truncation.map(|it| it.target) == Some(TruncationTarget::Extend);
+        let extends =
+            self.reopening.truncation().map(|it| it.target) == Some(TruncationTarget::Extend);
         let is_own = dirs[self.dir].checkpoints.records_log_starts() && !self.was_moved(dirs);
         (self.is_replicated() && !extends).then(|| Peers {
             distrusts_final_gap: self.distrusts_final_gap(dirs),
@@ -96,7 +128,7 @@ impl Partition {
             && !checkpoints.has_offsets(&self.key())
             && !self.was_moved(dirs);
         let is_own = is_new || self.inventory_entry(dirs).is_some();
-        is_own && self.truncation.is_none()
+        is_own && !self.reopening.is_truncating()
     }
 
     /// Releases the segments that no stored inventory lists any more.
@@ -121,18 +153,19 @@ impl Partition {
         let log = self.replica_mut().expect("a follower has a log").log_mut();
         log.advance_start(start);
         let start = log.start_offset();
-        let before = std::mem::replace(&mut self.followed_start, start);
+        let before = std::mem::replace(&mut self.recorded.followed_start, start);
         if start == before {
             return;
         }
         self.record_offsets(dirs, fx);
         let checkpoints = &dirs[self.dir].checkpoints;
         let unsaved = self
+            .recorded
             .durable_start
             .filter(|(save, _)| !checkpoints.has_saved(*save));
         let durable = unsaved.map_or(before, |(_, durable)| durable);
-        self.durable_start = checkpoints.next_save().map(|save| (save, durable));
-        if self.durable_start.is_some() {
+        self.recorded.durable_start = checkpoints.next_save().map(|save| (save, durable));
+        if self.recorded.durable_start.is_some() {
             dirs.request_checkpoint();
         }
     }
@@ -143,15 +176,15 @@ impl Partitions {
     /// cannot join the ISR until then.
     pub fn has_unsaved_starts(&self, dir: usize) -> bool {
         self.iter()
-            .any(|(_, it)| it.dir == dir && it.durable_start.is_some())
+            .any(|(_, it)| it.dir == dir && it.recorded.durable_start.is_some())
     }
 
     /// Lets the followers in log directory `dir` report the start offsets that a save has made
     /// durable, and requests another save for the rest.
     pub fn publish_saved_starts(&mut self, dir: usize, dirs: &mut LogDirs) {
-        for slot in self.slots_where(|it| it.dir == dir && it.durable_start.is_some()) {
+        for slot in self.slots_where(|it| it.dir == dir && it.recorded.durable_start.is_some()) {
             let is_saved = |(save, _): &mut (u64, Offset)| dirs[dir].checkpoints.has_saved(*save);
-            match self[slot].durable_start.take_if(is_saved) {
+            match self[slot].recorded.durable_start.take_if(is_saved) {
                 Some(_) => self.mark_dirty(slot),
                 None => dirs.request_checkpoint(),
             }

@@ -41,7 +41,7 @@ impl Partition {
     pub fn may_be_on_failed_dir(&self, dirs: &LogDirs) -> bool {
         // A restart ends a leader's first epoch, but only moves a follower to the ELR.
         let may_have_records = !self.is_new() || self.metadata.elr.contains(&self.node);
-        may_have_records && !self.has_opened && dirs.has_failed()
+        may_have_records && !self.opening.has_opened() && dirs.has_failed()
     }
 
     /// Gives an empty log a directory on a node with several disks, so that the failure of another
@@ -76,7 +76,7 @@ impl Partition {
     /// Whether the directory that startup found may be the outdated copy of a move that failed,
     /// while the replica itself is on a failed disk.
     pub fn may_be_outdated_copy(&self, dirs: &LogDirs) -> bool {
-        self.before_reopening.is_none() && self.was_moved(dirs) && self.may_return(dirs)
+        self.reopening.commits().is_none() && self.was_moved(dirs) && self.may_return(dirs)
     }
 
     /// Whether the replica is permanently unusable, and other nodes have its partition.
@@ -116,7 +116,7 @@ impl Partition {
         // disk may be missing.
         let is_needed = dirs.are_registered || dirs.len() > 1 || self.was_moved(dirs);
         // The controller moves leadership only if it knows that the replica is on the failed disk.
-        let had_log = self.replica().is_some() || self.before_reopening.is_some();
+        let had_log = self.replica().is_some() || self.reopening.commits().is_some();
         let belongs_here = had_log || self.placed_dir().is_none() && self.is_new();
         let has_failed = dirs[self.dir].offline && belongs_here && !self.leaving;
         ((self.is_open() || has_failed) && assigned != actual && is_needed).then_some(actual)

@@ -53,13 +53,13 @@ impl QueryEvaluator<'_> {
             }
         };
         match replica.log().phase() {
-            LogPhase::Open if !partition.opening => {}
+            LogPhase::Open if !partition.opening.is_in_progress() => {}
             LogPhase::Open | LogPhase::Opening => return Err(QueryBlocker::Open),
             LogPhase::Offline(_) | LogPhase::Corrupt => {
                 return Err(ErrorCode::KafkaStorageError.into());
             }
             LogPhase::Closing | LogPhase::Closed
-                if partition.relocating && partition.truncation.is_none() =>
+                if partition.reopening.is_relocating() && !partition.reopening.is_truncating() =>
             {
                 return Err(QueryBlocker::Open);
             }

@@ -34,11 +34,10 @@ impl Partition {
         let is_elected = metadata.leader == self.node;
         let leads = is_elected && !self.awaits_manifest() && self.integrity.may_lead();
         if leads || !is_elected && view.shows_complete_log() {
-            self.current_in = term.epoch;
+            self.store.on_current(term.epoch);
         }
         if !is_elected || !self.settings.log.tiered {
-            self.is_behind_store = false;
-            self.unchecked_from = None;
+            self.store.forget();
         }
         let replica = self.replica_mut().expect("an open partition has a log");
         let unstable = replica.log().first_unstable_offset();
@@ -55,7 +54,7 @@ impl Partition {
         if after == LeaderEpoch::NONE {
             self.reject_writes(ErrorCode::NotLeaderOrFollower, tickets, fx);
         }
-        tickets.release(released, start, &self.progress, fx);
+        tickets.release(released, start, &self.diagnostics.progress, fx);
         (before, after)
     }
 
@@ -64,11 +63,6 @@ impl Partition {
     pub fn may_write_manifest(&self) -> bool {
         self.integrity.may_lead_as(self.integrity_view())
             || self.metadata.leader == self.node && self.awaits_restore()
-    }
-
-    /// Whether the partition has had no election since its creation.
-    pub fn is_in_first_epoch(&self) -> bool {
-        self.metadata.leader_epoch == self.first_epoch
     }
 
     /// `min.insync.replicas`, capped at the replication factor.
@@ -105,7 +99,7 @@ impl Partition {
             let mut released = Vec::new();
             replica.on_undone(from, fx, &mut released);
             let start = replica.log().start_offset();
-            tickets.release(released, start, &self.progress, fx);
+            tickets.release(released, start, &self.diagnostics.progress, fx);
         }
     }
 }
@@ -140,10 +134,15 @@ impl Partitions {
         }
         sometimes!(fx, "several watches of one partition fired together", if fired.len() > 1);
         if !released.is_empty() {
-            tickets.release(released.drain(..), start, &partition.progress, fx);
+            tickets.release(
+                released.drain(..),
+                start,
+                &partition.diagnostics.progress,
+                fx,
+            );
         }
         if let super::PartitionStage::HasLog(replica) = &partition.stage {
-            partition.progress.record(now.mono, replica);
+            partition.diagnostics.progress.record(now.mono, replica);
         }
         self.released = released;
         for key in fired {

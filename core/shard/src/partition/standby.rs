@@ -145,7 +145,7 @@ impl Partitions {
         if bytes == 0 {
             self.mark_dirty(slot);
         } else {
-            partition.traffic.appended(&appended, bytes);
+            partition.diagnostics.traffic.appended(&appended, bytes);
             self.appended_bytes += bytes as u64;
             self.on_appended(slot);
         }
@@ -188,14 +188,17 @@ impl Partitions {
         }
         // A hole may hide the marker that has committed the transaction.
         let is_blocked = partition.may_miss_duplicates(replica.log())
-            || partition.relocating
+            || partition.reopening.is_relocating()
             || partition.validate_against_store().is_err();
-        let is_due = partition.next_aborts <= now.mono;
+        let is_due = partition.schedule.next_aborts <= now.mono;
         if is_due {
-            partition.next_aborts = now.mono.after_ms(limits::ABORT_BACKOFF_MS);
+            partition.schedule.next_aborts = now.mono.after_ms(limits::ABORT_BACKOFF_MS);
         }
         // Even markers that are appended now may be undone.
-        timers.set(ShardTimer::Aborts(slot), Some(partition.next_aborts));
+        timers.set(
+            ShardTimer::Aborts(slot),
+            Some(partition.schedule.next_aborts),
+        );
         if is_blocked || !is_due {
             return;
         }

@@ -277,10 +277,10 @@ impl Partition {
     /// The `flush.ms` deadline of the written data, unless its timer is already set.
     fn flush_due(&mut self, now: Now) -> Option<Time> {
         let log = self.replica()?.log();
-        let waits = log.written() > log.flushed() && !self.flush_timer;
+        let waits = log.written() > log.flushed() && !self.schedule.has_flush_timer;
         let limited = self.settings.flush_ms < i64::MAX;
         (waits && limited).then(|| {
-            self.flush_timer = true;
+            self.schedule.has_flush_timer = true;
             now.mono.after_ms(self.settings.flush_ms)
         })
     }
@@ -355,7 +355,7 @@ impl Partitions {
     /// Requests a sync of all written data after `flush.ms`.
     pub fn on_flush_timer(&mut self, slot: u32) {
         if let Some(partition) = self.get_mut(slot) {
-            partition.flush_timer = false;
+            partition.schedule.has_flush_timer = false;
             if let Some(written) = partition.replica().map(|it| it.log().written()) {
                 partition.unflushed.want(written);
             }

@@ -75,11 +75,11 @@ impl Partitions {
     pub fn mark_leaving(&mut self, slot: u32) {
         let partition = &mut self[slot];
         partition.leaving = true;
-        let (id, traffic) = (partition.id, partition.traffic);
+        let (id, traffic) = (partition.id, partition.diagnostics.traffic);
         self.by_id.remove(id);
         let sibling = self.slots_of_topic(id.topic_id).next();
         if let Some(sibling) = sibling {
-            self[sibling].traffic.add(&traffic);
+            self[sibling].diagnostics.traffic.add(&traffic);
         }
     }
 
@@ -172,7 +172,7 @@ impl Partitions {
     /// Queues a partition to settle at the end of the turn.
     pub fn mark_dirty(&mut self, slot: u32) {
         if let Some(partition) = self.get_mut(slot)
-            && !std::mem::replace(&mut partition.dirty, true)
+            && !std::mem::replace(&mut partition.schedule.is_dirty, true)
         {
             self.dirty.push_back(slot);
         }
@@ -192,7 +192,7 @@ impl Partitions {
     /// be queued once for each of its occupants.
     pub fn take_dirty(&mut self) -> Option<u32> {
         let slot = self.dirty.pop_front()?;
-        std::mem::take(&mut self.get_mut(slot)?.dirty).then(|| {
+        std::mem::take(&mut self.get_mut(slot)?.schedule.is_dirty).then(|| {
             self.settled.push(slot);
             slot
         })
@@ -201,7 +201,7 @@ impl Partitions {
     pub fn clear_dirty(&mut self) {
         for slot in std::mem::take(&mut self.dirty) {
             if let Some(partition) = self.get_mut(slot) {
-                partition.dirty = false;
+                partition.schedule.is_dirty = false;
             }
         }
     }
@@ -214,14 +214,14 @@ impl Partitions {
             .settled
             .iter()
             .filter_map(entry)
-            .filter(|(_, it)| !it.dirty);
+            .filter(|(_, it)| !it.schedule.is_dirty);
         settled.chain(self.dirty.iter().filter_map(entry))
     }
 
     /// Queues a partition for the next checkpoint.
     pub fn mark_offsets_changed(&mut self, slot: u32) {
         if let Some(partition) = self.get_mut(slot)
-            && !std::mem::replace(&mut partition.offsets_changed, true)
+            && !std::mem::replace(&mut partition.schedule.has_changed_offsets, true)
         {
             self.offsets_changed.push_back(slot);
         }
@@ -239,7 +239,7 @@ impl Partitions {
     pub fn take_changed_offsets(&mut self) -> Option<u32> {
         let slot = self.offsets_changed.pop_front()?;
         if let Some(partition) = self.get_mut(slot) {
-            partition.offsets_changed = false;
+            partition.schedule.has_changed_offsets = false;
         }
         Some(slot)
     }
@@ -247,7 +247,8 @@ impl Partitions {
     /// Counts an append, and queues its partition to settle.
     pub fn on_appended(&mut self, slot: u32) {
         self.appends += 1;
-        self[slot].appended_at = self.appends;
+        let appends = self.appends;
+        self[slot].tail.on_appended(appends);
         self.mark_dirty(slot);
     }
 

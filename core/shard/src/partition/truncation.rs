@@ -77,7 +77,7 @@ impl Partition {
         let follows_hole = matches!(target, TruncationTarget::EndAt(end)
             if self.open_log().is_some_and(|log| log.holes().any(|it| end < it.end)));
         let sets_aside = is_unclean || follows_hole;
-        self.truncation = Some(Truncation {
+        self.reopening.begin_truncation(Truncation {
             target,
             save: None,
             started: false,
@@ -104,17 +104,19 @@ impl Partition {
             TruncationTarget::EndAt(end) => format!(
                 "{name}: truncating to offset {end}, where the log diverges from the leader's"
             ),
-            TruncationTarget::RestartAt(_) if let Some(state) = &self.remote_state => format!(
-                "{name}: continuing at offset {}, after the records in tiered storage",
-                state.end
-            ),
+            TruncationTarget::RestartAt(_) if let Some(state) = self.reopening.remote_state() => {
+                format!(
+                    "{name}: continuing at offset {}, after the records in tiered storage",
+                    state.end
+                )
+            }
             TruncationTarget::RestartAt(start) => format!(
                 "{name}: truncating fully and starting at offset {start}, because the leader has \
                  none of this log's records"
             ),
         };
         // Tiered storage cannot tell whether the records that it contradicts were committed.
-        let reason = match self.remote_state {
+        let reason = match self.reopening.remote_state() {
             Some(_) => "which replace this replica's last ones, as after a change of leader",
             None => "after an unclean election",
         };
@@ -126,7 +128,7 @@ impl Partition {
 
     /// The directory in which the current truncation saves the removed records, if it does.
     pub fn set_aside_name(&self) -> Option<Name> {
-        let at = self.truncation?.set_aside_at?;
+        let at = self.reopening.truncation()?.set_aside_at?;
         let mut id = self.id.topic_id.0;
         id[8..].copy_from_slice(&at.0.to_be_bytes());
         Some(aside_name(&self.dir_name, &id, "stray"))

@@ -39,8 +39,8 @@ impl TailBudget {
 
     /// Forgets a replica that has left its slot.
     pub fn remove(&mut self, slot: u32, partition: &Partition) {
-        self.bytes -= partition.cached;
-        self.by_age.remove(&(partition.counted_at, slot));
+        self.bytes -= partition.tail.bytes();
+        self.by_age.remove(&(partition.tail.counted_at(), slot));
     }
 
     /// Updates the total with a log's current cache size.
@@ -51,16 +51,13 @@ impl TailBudget {
         let cached = partition
             .replica()
             .map_or(0, |replica| replica.log().cached_bytes());
-        self.bytes = self.bytes - partition.cached + cached;
-        let stays_listed = partition.cached > 0 && cached > 0;
-        partition.cached = cached;
-        if stays_listed && partition.appended_at - partition.counted_at < limits::AGE_STEP {
-            return;
-        }
-        self.by_age.remove(&(partition.counted_at, slot));
-        partition.counted_at = partition.appended_at;
-        if cached > 0 {
-            self.by_age.insert((partition.counted_at, slot));
+        let before = partition.tail;
+        self.bytes = self.bytes - before.bytes() + cached;
+        if partition.tail.count(cached) {
+            self.by_age.remove(&(before.counted_at(), slot));
+            if cached > 0 {
+                self.by_age.insert((partition.tail.counted_at(), slot));
+            }
         }
     }
 

@@ -455,7 +455,7 @@ impl Fetchers {
         let end = replica.log().assigned();
         let committed = part.log_start..part.high_watermark;
         match appended {
-            Ok(()) if part.records.is_empty() => partition.last_report.clear(),
+            Ok(()) if part.records.is_empty() => partition.diagnostics.forget_report(),
             Ok(()) => drop(fetcher.backlog.insert(slot, (end, part))),
             Err(rejection) => {
                 self.back_off(now, slot, on_bad_batch(partition, &rejection, fx), timers)
@@ -618,6 +618,10 @@ fn fetch_position(partition: &Partition, dir: &LogDir) -> Option<FetchPosition> 
     let log = partition.replica().map(Replica::log)?;
     let isr = &partition.metadata.isr;
     let is_needed = isr.contains(&partition.node) || isr.len() < partition.min_insync_replicas();
+    // A replica on a full disk fetches to learn of deletions. The leader admits no replica to the
+    // ISR whose log start offset it does not know.
+    let is_withheld = dir.full.is_some() && !is_needed
+        || !isr.contains(&partition.node) && partition.is_unfit_for_isr(log);
     Some(FetchPosition {
         partition: partition.id,
         leader_epoch: partition.metadata.leader_epoch,
@@ -626,13 +630,9 @@ fn fetch_position(partition: &Partition, dir: &LogDir) -> Option<FetchPosition> 
             true => LeaderEpoch::NONE,
             false => log.latest_epoch(),
         },
-        log_start: match partition.durable_start {
-            // A replica on a full disk fetches to learn of deletions. The leader admits no replica
-            // to the ISR whose log start offset it does not know.
-            _ if dir.full.is_some() && !is_needed => Offset(-1),
-            _ if !isr.contains(&partition.node) && partition.is_unfit_for_isr(log) => Offset(-1),
-            Some((save, durable)) if !dir.checkpoints.has_saved(save) => durable,
-            _ => partition.followed_start,
+        log_start: match is_withheld {
+            true => Offset(-1),
+            false => partition.recorded.durable_start(&dir.checkpoints),
         },
     })
 }

@@ -20,7 +20,7 @@ impl Truncations {
     pub fn on_closed(&mut self, slot: u32, partition: &mut Partition, dirs: &mut LogDirs) {
         let (key, checkpoints) = (partition.key(), &mut dirs[partition.dir].checkpoints);
         let was_closed = "the log was closed for truncation";
-        let target = partition.truncation.expect(was_closed).target;
+        let target = partition.reopening.truncation().expect(was_closed).target;
         let (old, end) = (checkpoints.offsets_of(&key), target.end());
         // A crash may keep any subset of the checkpoint files. So only the start offset may exceed
         // what the old log has reached.
@@ -36,7 +36,7 @@ impl Truncations {
         let log = partition.replica().expect(was_closed).log();
         log.truncate_inventory(&mut lowered.log, end);
         checkpoints.put(&key, old.recovery_point.min(end), lowered);
-        let truncation = partition.truncation.as_mut().expect(was_closed);
+        let truncation = partition.reopening.truncation_mut().expect(was_closed);
         truncation.save = checkpoints.next_save();
         if truncation.save.is_some() {
             dirs.request_checkpoint();
@@ -83,7 +83,7 @@ impl Truncations {
                 .filter(|it| it.phase() == Some(LogPhase::Closed));
             // The topic may have been deleted, and a slot may be listed twice.
             if let Some(partition) = partition.filter(|_| !ready.contains(&slot))
-                && partition.truncation.is_some()
+                && partition.reopening.is_truncating()
             {
                 match is_saved(partition, dirs) && repairing != Some(slot) {
                     true => ready.push(slot),
@@ -107,7 +107,7 @@ impl Truncations {
 
     /// Panics if a log has closed for its truncation, but does not wait to be reopened.
     pub fn check_replica(&self, slot: u32, partition: &Partition) {
-        if partition.truncation.is_some() && partition.phase() == Some(LogPhase::Closed) {
+        if partition.reopening.is_truncating() && partition.phase() == Some(LogPhase::Closed) {
             let name = &partition.dir_name;
             assert!(
                 self.waiting.contains(&slot),
@@ -118,6 +118,6 @@ impl Truncations {
 }
 
 fn is_saved(partition: &Partition, dirs: &LogDirs) -> bool {
-    let save = partition.truncation.and_then(|it| it.save);
+    let save = partition.reopening.truncation().and_then(|it| it.save);
     save.is_none_or(|save| dirs[partition.dir].checkpoints.has_saved(save))
 }

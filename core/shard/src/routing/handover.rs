@@ -118,7 +118,8 @@ fn has_spare_replica(partition: &Partition) -> bool {
 /// that returns later would discard what the leader has acknowledged with `acks=1` meanwhile.
 fn may_take_over(partition: &Partition, outage: &UnreachableLeader) -> bool {
     let metadata = &partition.metadata;
-    let left_in_outage = (partition.left_isr_at)
+    let left_in_outage = partition
+        .left_isr_at()
         .is_some_and(|at| outage.since <= at.after_ms(limits::OUTAGE_DETECTION_MS));
     metadata.isr.contains(&partition.node)
         || left_in_outage && metadata.isr.len() == 1 && metadata.elr.contains(&partition.node)

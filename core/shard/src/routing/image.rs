@@ -143,16 +143,8 @@ impl Shard {
                 if Arc::ptr_eq(&partition.metadata, metadata) && partition.settings == settings {
                     return;
                 }
-                let before = std::mem::replace(&mut partition.metadata, metadata.clone());
+                let before = partition.update_metadata(now.mono, metadata.clone());
                 self.isr.count_change(node, &before, metadata);
-                if before.leader_epoch != metadata.leader_epoch {
-                    partition.integrity.on_new_epoch();
-                }
-                if before.leader != metadata.leader {
-                    partition.left_isr_at = None;
-                } else if before.isr.contains(&node) && !metadata.isr.contains(&node) {
-                    partition.left_isr_at = Some(now.mono);
-                }
                 let was_tiered = partition.settings.log.tiered;
                 if partition.update_settings(settings) {
                     sometimes!(fx, "a replica's settings changed");

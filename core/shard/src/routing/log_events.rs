@@ -41,7 +41,7 @@ impl Shard {
         }
         match &mut partition.stage {
             PartitionStage::Checking(check) => {
-                let checked = check.on_done(result, &mut partition.names, fx);
+                let checked = check.on_done(result, &mut partition.opening.names, fx);
                 // After a stop, the files stay as they are.
                 if !running && checked.is_ours() {
                     return;
@@ -114,7 +114,7 @@ impl Shard {
         else {
             return;
         };
-        if moved || self.partitions[slot].recorded_end != flushed {
+        if moved || self.partitions[slot].recorded.end() != flushed {
             self.partitions.mark_offsets_changed(slot);
         }
         if moved {
@@ -147,7 +147,7 @@ impl Shard {
             partition.unflushed.on_started(start);
             // The leader must learn of it, or it redirects consumers here for deleted offsets.
             let is_follower = partition.metadata.leader != partition.node;
-            if is_follower && partition.is_open() && partition.truncation.is_none() {
+            if is_follower && partition.is_open() && !partition.reopening.is_truncating() {
                 // A tiered log keeps its start offset, which this call reads from it.
                 partition.follow_log_start(Offset(0), &mut self.dirs, fx);
                 self.partitions.mark_dirty(slot);
@@ -168,12 +168,10 @@ impl Shard {
             }
             return self.partitions.mark_dirty(slot);
         }
-        (partition.truncation, partition.before_reopening) = (None, None);
-        partition.remote_state = None;
-        partition.failed_openings = 0;
-        partition.has_opened = true;
+        partition.reopening.finish();
+        partition.opening.on_opened();
         let start = partition.replica().map(|it| it.log().start_offset());
-        partition.followed_start = start.unwrap_or_default();
+        partition.recorded.on_opened(start.unwrap_or_default());
         partition.integrity.on_opened(partition.integrity_view());
         if self.shutdown.waits_for(slot) {
             return self.stop_log(now, slot, fx);
@@ -283,7 +281,10 @@ impl Shard {
         };
         // A closing log also undoes the appends that wait for its inventory.
         if partition.is_open() {
-            let (dir, batch_bytes) = (&mut self.dirs[partition.dir], partition.traffic.last);
+            let (dir, batch_bytes) = (
+                &mut self.dirs[partition.dir],
+                partition.diagnostics.traffic.last,
+            );
             self.disk_space
                 .on_full(now, dir, batch_bytes, &mut self.timers, fx);
         }
@@ -323,14 +324,18 @@ impl Shard {
         let is_unreadable = partition
             .replica()
             .is_some_and(|it| it.log().is_unreadable());
-        let is_removed =
-            partition.opening && partition.phase() == Some(LogPhase::Offline(Fault::Gone));
-        if is_removed || is_unreadable && !partition.count_failed_opening() {
+        let is_removed = partition.opening.is_in_progress()
+            && partition.phase() == Some(LogPhase::Offline(Fault::Gone));
+        if is_removed || is_unreadable && !partition.opening.count_failure() {
             return self.on_log_corrupt(now, slot, &why, fx);
         }
         let fault = match partition.phase() {
             _ if is_unreadable => Fault::Broken,
-            Some(LogPhase::Offline(it @ (Fault::Full | Fault::Busy))) if partition.opening => it,
+            Some(LogPhase::Offline(it @ (Fault::Full | Fault::Busy)))
+                if partition.opening.is_in_progress() =>
+            {
+                it
+            }
             _ => return self.take_offline(dir, why, fx),
         };
         if let (true, Some(replica)) = (leaving, partition.replica_mut()) {
@@ -360,17 +365,17 @@ impl Shard {
             }
             self.shutdown.on_log_closed(slot);
             self.free(slot);
-        } else if running && partition.truncation.is_some() {
+        } else if running && partition.reopening.is_truncating() {
             self.truncations.on_closed(slot, partition, &mut self.dirs);
             self.reopen_truncated();
-        } else if running && partition.relocating {
+        } else if running && partition.reopening.is_relocating() {
             self.resign_closed(slot, fx);
             self.partitions[slot].record_offsets(&mut self.dirs, fx);
             let action = self.relocator().on_closed(slot, fx);
             self.on_relocation_action(now, action, fx);
         } else {
             // A log that never finished opening has no offsets to checkpoint.
-            let was_open = !partition.opening && partition.replica().is_some();
+            let was_open = !partition.opening.is_in_progress() && partition.replica().is_some();
             self.opener.finish_opening(partition);
             self.resign_closed(slot, fx);
             if was_open {
@@ -394,7 +399,7 @@ impl Shard {
         if let Some(replica) = self.partitions[slot].replica_mut() {
             replica.resign(fx, &mut released);
         }
-        let progress = &self.partitions[slot].progress;
+        let progress = &self.partitions[slot].diagnostics.progress;
         self.tickets.release(released, start, progress, fx);
     }
 }

@@ -339,7 +339,7 @@ impl Shard {
         let parked = std::mem::take(&mut partition.parked);
         let watches = partition.watches.take_all();
         self.coordinator_host().unload(slot, fx);
-        let progress = &self.partitions[slot].progress;
+        let progress = &self.partitions[slot].diagnostics.progress;
         self.tickets.release(released, Offset(-1), progress, fx);
         self.partitions[slot].reject_writes(error, &mut self.tickets, fx);
         for (_, query) in parked {

@@ -92,9 +92,8 @@ impl Shard {
                 self.fetchers.unfollow(slot);
                 self.fail_queries(slot, fx);
                 let partition = &mut self.partitions[slot];
-                partition.remote_state = state.map(Box::new);
-                partition.is_behind_store = false;
-                partition.unchecked_from = None;
+                partition.reopening.continue_after(state);
+                partition.store.forget();
                 partition.truncate(now, TruncationTarget::RestartAt(start), fx);
                 self.partitions.mark_dirty(slot);
             }

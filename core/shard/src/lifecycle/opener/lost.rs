@@ -78,13 +78,11 @@ impl Opener {
         let owner = partitions.log_owner(slot);
         let partition = &mut partitions[slot];
         partition.integrity.on_replaced();
-        partition.names = self.file_names();
-        (partition.truncation, partition.before_reopening) = (None, None);
-        partition.remote_state = None;
+        partition.opening.on_replaced(self.file_names());
+        partition.reopening.finish();
         // Offsets that were flushed are assigned again.
         partition.unflushed = Unflushed::default();
-        partition.last_report.clear();
-        partition.failed_openings = 0;
+        partition.diagnostics.forget_report();
         let dir = &mut dirs[partition.dir];
         if has_files {
             // The inventory keeps describing them until the rename has succeeded.

@@ -17,12 +17,11 @@ mod spellings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ottla_machine::{Emit, Fault, Level, Name, Names, Now, Offset, Switch, Time, sometimes};
+use ottla_machine::{Emit, Fault, Level, Name, Names, Now, Switch, Time, sometimes};
 
 pub(crate) use names::report_set_aside;
 
-use crate::partition::sync::Unflushed;
-use crate::partition::{CommitState, Partition, PartitionStage, Partitions};
+use crate::partition::{Partition, PartitionStage, Partitions};
 use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{LOGS, ShardEffects, Start, limits};
 use spellings::Spellings;
@@ -191,7 +190,7 @@ impl Opener {
 
     /// Stops counting a replica as opening, whether or not its log has opened.
     pub fn finish_opening(&mut self, partition: &mut Partition) {
-        if std::mem::take(&mut partition.opening) {
+        if partition.opening.finish() {
             self.by_dir[partition.dir].count -= 1;
         }
     }
@@ -199,20 +198,12 @@ impl Opener {
     /// Queues a log that was closed for truncation or relocation, ahead of the others.
     pub fn reopen(&mut self, slot: u32, partitions: &mut Partitions) {
         let partition = &mut partitions[slot];
-        let end = partition.truncation.map(|it| it.target.end());
-        partition.before_reopening = partition.replica().map(|replica| CommitState {
-            high_watermark: replica
-                .high_watermark()
-                .min(end.unwrap_or(Offset(i64::MAX))),
-            markers: replica.log().uncommitted_markers(),
-        });
-        self.reset(slot, partitions);
-        // Offsets that were flushed may be assigned again.
-        partitions[slot].unflushed = Unflushed::default();
-        match end {
-            Some(_) => self.by_dir[partitions[slot].dir].truncated.push_back(slot),
-            None => self.urgent.push_back(slot),
+        partition.prepare_reopening();
+        match partition.reopening.is_truncating() {
+            true => self.by_dir[partition.dir].truncated.push_back(slot),
+            false => self.urgent.push_back(slot),
         }
+        self.reset(slot, partitions);
     }
 
     /// Opens a replica again after a backoff. A full disk delays only this replica. File
@@ -260,7 +251,7 @@ impl Opener {
         partitions.renew(slot);
         let partition = &mut partitions[slot];
         partition.stage = PartitionStage::Queued;
-        partition.names = self.file_names();
+        partition.opening.names = self.file_names();
         self.found.insert(partition.dir_name.clone(), partition.dir);
     }
 

@@ -6,11 +6,11 @@ use ottla_machine::{Emit, Fault, Level, Now, Spend, sometimes};
 use ottla_replica::Replica;
 
 use super::{OpenFailure, Opener};
+use crate::ShardEffects;
 use crate::log_dirs::checkpoints::CheckpointedOffsets;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::directory::{CheckOutcome, DirectoryCheck};
 use crate::partition::{Partition, PartitionStage, Partitions};
-use crate::{ShardEffects, limits};
 
 impl Opener {
     /// Starts opening the next queued replica. Fails with its slot.
@@ -46,7 +46,7 @@ impl Opener {
             }
             return Ok(());
         }
-        partition.opening = true;
+        partition.opening.begin();
         openings.count += 1;
         if partition.integrity.is_replacement() && self.found.contains_key(&name) {
             // The rename has failed, and the new log must not start among the old segments.
@@ -59,8 +59,14 @@ impl Opener {
             // The check creates a missing directory, and the log then finds its holes.
             self.found.insert(name.clone(), partition.dir);
             let topic_id = partition.id.topic_id.0;
-            let check =
-                DirectoryCheck::begin(owner, dir.dir, name, topic_id, &mut partition.names, fx);
+            let check = DirectoryCheck::begin(
+                owner,
+                dir.dir,
+                name,
+                topic_id,
+                &mut partition.opening.names,
+                fx,
+            );
             partition.stage = PartitionStage::Checking(check);
         } else if self.is_missing(partition, dirs) {
             let why = format!("{name} is missing, and may be in a log directory that is absent");
@@ -106,7 +112,7 @@ impl Opener {
                 self.claim_name(slot, partitions, dirs);
             }
             CheckOutcome::Unnamed(why) => self.on_unnamed(now, slot, why, partitions, dirs, fx),
-            CheckOutcome::Unreadable if partition.count_failed_opening() => {
+            CheckOutcome::Unreadable if partition.opening.count_failure() => {
                 return Err(OpenFailure::Transient(Fault::Broken));
             }
             CheckOutcome::Unreadable => {
@@ -169,8 +175,9 @@ impl Opener {
         let offsets = dirs[partition.dir].checkpoints.offsets_of(&partition.key());
         let (log_start, end) = (offsets.log_start, offsets.recovery_point);
         // A directory that an operator moved here may come from an unclean shutdown.
-        let is_clean = dirs.was_clean() && !partition.was_moved(dirs) && !partition.has_opened;
-        let start = match std::mem::take(&mut partition.relocating) || is_clean {
+        let is_clean =
+            dirs.was_clean() && !partition.was_moved(dirs) && !partition.opening.has_opened();
+        let start = match partition.reopening.end_relocation() || is_clean {
             true => Start::Clean { log_start, end },
             false => Start::Recover {
                 from: end,
@@ -195,7 +202,7 @@ impl Opener {
         let dir = &dirs[partition.dir];
         let place = Place {
             owner,
-            names: partition.names.clone(),
+            names: partition.opening.names.clone(),
             parent: dir.dir,
             dir_name: partition.dir_name.clone(),
             topic_id: partition.id.topic_id.0,
@@ -204,10 +211,10 @@ impl Opener {
             Start::Absent => CheckpointedOffsets::default(),
             _ => dir.checkpoints.offsets_of(&partition.key()),
         };
-        sometimes!(fx, "a log started to recover after a crash", if matches!(start, Start::Recover { .. }) && partition.truncation.is_none());
+        sometimes!(fx, "a log started to recover after a crash", if matches!(start, Start::Recover { .. }) && !partition.reopening.is_truncating());
         partition.integrity.on_log_created();
         let config = partition.settings.log_config(partition.id);
-        let mut log = match &mut partition.truncation {
+        let mut log = match partition.reopening.truncation_mut() {
             Some(truncation) => {
                 truncation.started = true;
                 Log::open_truncated(place, config, start, truncation.target.end(), now, fx)
@@ -225,14 +232,14 @@ impl Opener {
             log.rely_on(peers);
         }
         log.set_cleaned(offsets.cleaned);
-        if limits::OPEN_ATTEMPTS <= partition.failed_openings + 1 {
+        if partition.opening.is_last_attempt() {
             log.ignore_unreadable_files();
         }
-        if let Some(state) = &partition.remote_state {
-            log.continue_after((**state).clone());
+        if let Some(state) = partition.reopening.remote_state() {
+            log.continue_after(state.clone());
         }
         let mut high_watermark = offsets.high_watermark;
-        if let Some(before) = &partition.before_reopening {
+        if let Some(before) = partition.reopening.commits() {
             high_watermark = before.high_watermark;
             log.restore_uncommitted_markers(before.markers.clone());
         }

@@ -253,7 +253,7 @@ impl Relocator<'_> {
             return None;
         }
         let until = now.mono.after_ms(limits::DRAINING_MS);
-        partition.relocating = true;
+        partition.reopening.begin_relocation();
         it.stage = RelocationStage::Draining(until);
         self.drain(now, it, until, fx)
     }
@@ -289,7 +289,7 @@ impl Relocator<'_> {
             self.partitions.mark_dirty(slot);
             Some(RelocationAction::StopFetching(slot))
         } else if until <= now.mono {
-            partition.relocating = false;
+            partition.reopening.end_relocation();
             it.stage = RelocationStage::Copying;
             it.next = Some(it.copy.next_pass(false));
             self.pause(now.mono.after_ms(limits::RELOCATION_BACKOFF_MS));
@@ -455,7 +455,7 @@ impl Relocator<'_> {
         if is_current && fault.is_none() && self.dirs[it.to].offline {
             self.report_offline_target(it.slot, it.to, fx);
         }
-        let is_truncated = !is_current || self.partitions[it.slot].truncation.is_some();
+        let is_truncated = !is_current || self.partitions[it.slot].reopening.is_truncating();
         if is_truncated && self.partitions.slot_of(it.id).is_some() && !it.cancelled {
             // The copy may have records that the log loses, so the move starts again.
             self.state.requested.entry(it.id).or_insert(it.to);
@@ -470,7 +470,7 @@ impl Relocator<'_> {
             }
             Some(RelocationAction::Reopen(it.slot))
         } else {
-            self.partitions[it.slot].relocating = false;
+            self.partitions[it.slot].reopening.end_relocation();
             Some(RelocationAction::ResumeAppends(it.slot))
         };
         it.stage = RelocationStage::Abandoned;

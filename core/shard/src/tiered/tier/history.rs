@@ -282,8 +282,7 @@ impl Tier {
         let Some(epoch) = self.term.0 else {
             return self.follow(found.map(|(manifest, _)| manifest), own_from, v);
         };
-        let known = v.partition.unchecked_from;
-        v.partition.unchecked_from = known.into_iter().chain(own_from).min();
+        v.partition.store.extend_unchecked(own_from);
         self.claim(epoch, found, v)
     }
 }

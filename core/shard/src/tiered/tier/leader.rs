@@ -79,7 +79,7 @@ impl Tier {
             true => manifest.end() <= log.assigned(),
             false => manifest.end() <= log.shared_end(&manifest, true).max(log.start_offset()),
         };
-        if v.partition.is_behind_store {
+        if v.partition.store.is_behind() {
             // The claim has left the manifest as it was, in order to adopt it.
             let end = manifest.end();
             self.show(manifest, v);
@@ -94,7 +94,7 @@ impl Tier {
             return Ok(()); // the next claim adopts or reconciles it
         }
         self.version = Some(version);
-        v.partition.unchecked_from = None;
+        v.partition.store.on_claimed();
         let has_detached = (self.manifest.as_ref()).is_some_and(|it| !it.detached.is_empty());
         // A shortened segment is both in the log and detached.
         let is_garbage = |it: &&RemoteSegment| {
@@ -128,7 +128,7 @@ impl Tier {
             .replica()
             .is_some_and(|it| it.leader().is_some());
         let shared = v.log().shared_end(manifest, false);
-        let shared = shared.min(v.partition.unchecked_from.unwrap_or(shared));
+        let shared = shared.min(v.partition.store.unchecked_from().unwrap_or(shared));
         let is_own = manifest.end() <= shared.max(v.log().start_offset());
         if self.version.is_none() && !(is_leading && is_own) {
             return;

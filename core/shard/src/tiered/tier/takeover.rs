@@ -13,7 +13,7 @@ use crate::tiered::revision;
 impl Tier {
     /// Lets a leader start without the manifest if the store is slow or unavailable.
     pub(super) fn limit_wait_for_manifest(&mut self, v: &mut Visit<'_>) {
-        if !v.partition.awaits_manifest() || v.partition.is_behind_store {
+        if !v.partition.awaits_manifest() || v.partition.store.is_behind() {
             return;
         }
         let since = self.elected_at.get_or_insert(v.now.mono);
@@ -28,7 +28,7 @@ impl Tier {
         if v.partition.may_lead_without_manifest() {
             sometimes!(v.fx, "a leader stopped waiting for the manifest");
             let end = v.log().assigned();
-            v.partition.unchecked_from.get_or_insert(end);
+            v.partition.store.on_started_unchecked(end);
             start_leading(v);
         } else if !v.partition.awaits_restore() {
             let text = format!(
@@ -49,11 +49,12 @@ impl Tier {
         v: &mut Visit<'_>,
     ) -> Result<(), String> {
         // Epochs cannot show this contradiction, because a restored backup uses them again.
-        let own_from = (v.partition.unchecked_from).filter(|from| *from < v.log().assigned());
+        let unchecked_from = v.partition.store.unchecked_from();
+        let own_from = unchecked_from.filter(|from| *from < v.log().assigned());
         let is_adoptable =
             |it: &Manifest| own_from.is_none() && revision::is_adoptable(it, v.log());
         let is_behind = v.config.is_enabled && found.as_ref().is_some_and(|it| is_adoptable(&it.0));
-        v.partition.is_behind_store = is_behind;
+        v.partition.store.on_compared(is_behind);
         let Some((mut manifest, version)) = found else {
             return self.create(epoch, v);
         };
@@ -109,7 +110,7 @@ impl Tier {
         let start = manifest.start.min(v.log().local_start());
         advance_start(start, v);
         self.show(manifest, v);
-        let effect = match v.partition.is_behind_store {
+        let effect = match v.partition.store.is_behind() {
             true => "It has later records, so the partition accepts no writes",
             false => "Nothing is uploaded",
         };
@@ -187,7 +188,8 @@ fn stop_waiting(v: &mut Visit<'_>) {
 /// Ends the wait for the manifest, if there is one.
 pub(super) fn start_leading(v: &mut Visit<'_>) {
     if v.partition.awaits_manifest() {
-        v.partition.current_in = v.partition.metadata.leader_epoch;
+        let epoch = v.partition.metadata.leader_epoch;
+        v.partition.store.on_current(epoch);
         v.actions.push(TierAction::Lead);
     }
 }
