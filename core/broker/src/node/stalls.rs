@@ -38,7 +38,7 @@ impl Broker {
         let metadata_dir = self.metadata_dir();
         self.stalls.on_time(now.mono, |op| match op.owner.part {
             ottla_shard::LOGS | ottla_shard::OWN => self.shard.dir_of(op),
-            _ => metadata_dir,
+            _ => self.durable_epoch.dir_of(op).or(metadata_dir),
         });
         let stalled: Vec<Dir> = self.stalls.stalled().collect();
         for dir in before.iter().chain(&stalled) {

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | Identity | `meta.properties` exists | Marker |
 //! | Identity | it is absent | CheckingEmpty (checks the other entries), then Formatting, then the next directory |
-//! | Marker | absent | Syncing (the directory), then the next directory, unclean |
+//! | Marker | absent | DurableEpoch, Syncing (the directory), then the next directory, unclean |
 //! | Marker | read | Removing, Syncing, then the next directory, clean |
 //!
 //! The invariants of [`boot`](super) apply to each directory.
@@ -17,8 +17,8 @@ use ottla_protocol::Uuid;
 use ottla_quorum::disk_error;
 
 use super::{
-    Boot, BootProgress, BootStage, LIST, LOST_AND_FOUND, META, MetaProperties, RESTORE_META,
-    SMALL_FILE, clean_shutdown, format, name, owner, refused,
+    Boot, BootProgress, BootStage, Claim, LIST, LOST_AND_FOUND, META, MetaProperties, RESTORE_META,
+    SMALL_FILE, clean_shutdown, format, name, owner, refused, too_busy_for,
 };
 
 /// The entries that an unformatted directory may contain.
@@ -42,6 +42,7 @@ pub(super) enum DirStage {
     CheckingEmpty,
     Formatting(Uuid, Rewrite),
     Marker(Uuid, Load),
+    DurableEpoch(Uuid, Load),
     Removing(Uuid),
     Syncing(Uuid, bool),
 }
@@ -51,7 +52,10 @@ impl Boot {
     pub(super) fn next_other(&mut self, fx: &mut impl Emit) -> BootProgress {
         if self.others.is_empty() {
             let booted = self.booted.take();
-            return BootProgress::Ready(booted.expect("the first directory has been checked"));
+            let mut booted = booted.expect("the first directory has been checked");
+            booted.stopped_epoch = (self.claim.as_ref())
+                .and_then(|it| it.agreed_epoch(&self.other_claims, booted.directories()));
+            return BootProgress::Ready(booted);
         }
         let load = self.load_other(META, fx);
         self.set_dir_stage(DirStage::Identity(load))
@@ -87,27 +91,18 @@ impl Boot {
             },
             DirStage::Marker(id, mut load) => match load.on_done(result, fx) {
                 Loading::Pending => self.set_dir_stage(DirStage::Marker(id, load)),
-                Loading::Failed(Fault::Gone) => self.sync_other(id, false, fx),
+                loaded => self.on_other_marker(id, loaded, fx),
+            },
+            DirStage::DurableEpoch(id, mut load) => match load.on_done(result, fx) {
+                Loading::Pending => self.set_dir_stage(DirStage::DurableEpoch(id, load)),
+                Loading::Failed(Fault::Busy) => too_busy_for(clean_shutdown::DURABLE_EPOCH_FILE),
                 Loading::Done(bytes) => {
-                    let booted = self
-                        .booted
-                        .as_mut()
-                        .expect("the first directory has been checked");
-                    if clean_shutdown::parse(&bytes) != booted.stopped_epoch {
-                        // One directory is older than the others, and lacks what was acknowledged
-                        // since.
-                        booted.stopped_epoch = None;
-                    }
-                    let name = name(clean_shutdown::FILE);
-                    self.disk(fx, DiskOp::Remove { dir, name });
-                    self.set_dir_stage(DirStage::Removing(id))
+                    self.other_claims.push(Claim::parse(&bytes));
+                    self.sync_other(id, false, fx)
                 }
-                other => {
-                    let file = clean_shutdown::FILE;
-                    self.skip_dir(
-                        format!("cannot read {file}: {}", disk_error::of_load(&other)),
-                        fx,
-                    )
+                Loading::Failed(_) | Loading::TooLong(_) => {
+                    self.other_claims.push(None);
+                    self.sync_other(id, false, fx)
                 }
             },
             DirStage::Removing(_) | DirStage::Syncing(..) if result.is_err() => {
@@ -119,6 +114,28 @@ impl Boot {
             }
             DirStage::Removing(id) => self.sync_other(id, true, fx),
             DirStage::Syncing(id, clean) => self.finish_dir(Ok(id), clean, fx),
+        }
+    }
+
+    fn on_other_marker(&mut self, id: Uuid, loaded: Loading, fx: &mut impl Emit) -> BootProgress {
+        match loaded {
+            Loading::Failed(Fault::Gone) => {
+                let load = self.load_other(clean_shutdown::DURABLE_EPOCH_FILE, fx);
+                self.set_dir_stage(DirStage::DurableEpoch(id, load))
+            }
+            Loading::Done(bytes) => {
+                let claim = clean_shutdown::parse(&bytes).map(Claim::Stopped);
+                self.other_claims.push(claim);
+                self.remove_marker(self.other(), fx);
+                self.set_dir_stage(DirStage::Removing(id))
+            }
+            other => {
+                let file = clean_shutdown::FILE;
+                self.skip_dir(
+                    format!("cannot read {file}: {}", disk_error::of_load(&other)),
+                    fx,
+                )
+            }
         }
     }
 
@@ -223,7 +240,6 @@ impl Boot {
             .booted
             .as_mut()
             .expect("the first directory has been checked");
-        booted.stopped_epoch = booted.stopped_epoch.filter(|_| clean);
         booted.others.push(AdditionalDir { dir, id, clean });
         self.next_other(fx)
     }

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 /// The file's name.
 pub const FILE: &str = ".kafka_cleanshutdown";
 
-/// A file in the same format that survives a crash. It asserts that everything acknowledged under
-/// this broker epoch is durable.
+/// A file that extends this format and survives a crash. It asserts that everything acknowledged
+/// under this broker epoch is durable.
 pub const DURABLE_EPOCH_FILE: &str = ".ottla_kept_epoch";
 
 #[derive(Deserialize, Serialize)]

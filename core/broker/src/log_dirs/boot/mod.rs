@@ -20,6 +20,7 @@
 mod additional_dirs;
 pub mod clean_shutdown;
 pub(crate) mod cluster_discovery;
+pub(crate) mod epoch_claim;
 mod format;
 pub(crate) mod initial_users;
 pub(crate) mod last_run;
@@ -42,6 +43,7 @@ use ottla_quorum::{Snapshot, VoterEndpoint, disk_error};
 
 pub use additional_dirs::AdditionalDir;
 use additional_dirs::DirStage;
+use epoch_claim::Claim;
 use format::FreshFile;
 use last_run::LastRun;
 pub use meta_properties::MetaProperties;
@@ -99,8 +101,8 @@ pub struct Booted {
     pub meta: MetaProperties,
     /// Whether the last shutdown was clean, or the directory is new.
     pub clean: bool,
-    /// The broker epoch of a clean shutdown, if the markers of all directories agree. After a
-    /// crash, the epoch under which everything acknowledged was durable.
+    /// The broker epoch of a clean shutdown. After a crash, the epoch under which everything
+    /// acknowledged was durable. All directories must agree on it; see `epoch_claim`.
     pub stopped_epoch: Option<i64>,
     /// After an unclean shutdown, the metadata log's last recovery point.
     pub durable: Offset,
@@ -177,7 +179,10 @@ pub struct Boot {
     next_seq: u64,
     stage: BootStage,
     meta: Option<MetaProperties>,
-    stopped_epoch: Option<i64>,
+    /// The claim of the metadata directory.
+    claim: Option<Claim>,
+    /// The claims of the additional directories that are readable and not new.
+    other_claims: Vec<Option<Claim>>,
     last_run: Option<LastRun>,
     fresh: VecDeque<FreshFile>,
     /// The additional directories that remain to be checked, with their display names.
@@ -207,7 +212,8 @@ impl Boot {
             next_seq: 0,
             stage: BootStage::Identity(load),
             meta: None,
-            stopped_epoch: None,
+            claim: None,
+            other_claims: Vec::new(),
             last_run: None,
             fresh: VecDeque::new(),
             others: others.into(),
@@ -327,19 +333,9 @@ impl Boot {
                 self.sync(false, fx)
             }
             Loading::Done(bytes) => {
-                self.stopped_epoch = clean_shutdown::parse(&bytes);
+                self.claim = clean_shutdown::parse(&bytes).map(Claim::Stopped);
                 plant!(fx, "clean-marker-deleted-too-late" => return self.read_bootstrap(true, Offset(0), fx));
-                let (dir, marker) = (self.root, name(clean_shutdown::FILE));
-                let marker = match self.settings.is_multi_node {
-                    // If this run ends before it registers, it has acknowledged nothing, so the
-                    // epoch stays valid.
-                    true => DiskOp::Rename {
-                        from: (dir, marker),
-                        to: (dir, name(clean_shutdown::DURABLE_EPOCH_FILE)),
-                    },
-                    false => DiskOp::Remove { dir, name: marker },
-                };
-                self.disk(fx, marker);
+                self.remove_marker(self.root, fx);
                 self.set_stage(BootStage::Removing)
             }
             other => refused(format!(
@@ -350,6 +346,20 @@ impl Boot {
         }
     }
 
+    fn remove_marker(&mut self, dir: Dir, fx: &mut impl Emit) {
+        let marker = name(clean_shutdown::FILE);
+        let removal = match self.settings.is_multi_node {
+            // If this run ends before it registers, it has acknowledged nothing, so the epoch stays
+            // valid.
+            true => DiskOp::Rename {
+                from: (dir, marker),
+                to: (dir, name(clean_shutdown::DURABLE_EPOCH_FILE)),
+            },
+            false => DiskOp::Remove { dir, name: marker },
+        };
+        self.disk(fx, removal);
+    }
+
     fn read_durable_epoch(&mut self, fx: &mut impl Emit) -> BootProgress {
         let load = self.load(clean_shutdown::DURABLE_EPOCH_FILE, SMALL_FILE, fx);
         self.set_stage(BootStage::DurableEpoch(load))
@@ -358,7 +368,7 @@ impl Boot {
     /// Without a readable epoch, the controller assumes that the crash lost data.
     fn on_durable_epoch(&mut self, loaded: Loading, fx: &mut impl Emit) -> BootProgress {
         if let Loading::Done(bytes) = loaded {
-            self.stopped_epoch = clean_shutdown::parse(&bytes);
+            self.claim = Claim::parse(&bytes);
         }
         let load = self.load(RECOVERY_POINTS, CHECKPOINT_BYTES, fx);
         self.set_stage(BootStage::RecoveryPoint(load))
@@ -582,7 +592,7 @@ impl Boot {
         self.booted = Some(Booted {
             meta,
             clean,
-            stopped_epoch: self.stopped_epoch,
+            stopped_epoch: None,
             durable,
             bootstrap,
             last_run: self.last_run,

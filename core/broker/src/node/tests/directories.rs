@@ -4,9 +4,9 @@
 use super::shutdown::produce_to;
 use super::*;
 
-const NAMES: [&str; 3] = ["a", "b", "c"];
+pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 
-fn several(seed: u64, names: &[&str]) -> StartBroker {
+pub(super) fn several(seed: u64, names: &[&str]) -> StartBroker {
     StartBroker {
         dirs: (1..=names.len() as u64).map(Dir).collect(),
         dir_names: names.iter().map(|name| (*name).to_owned()).collect(),
@@ -28,7 +28,7 @@ impl World {
     }
 
     /// Produces a record to each partition of `t`, and returns the results.
-    fn produce_to_all(&mut self) -> Vec<(i16, i64)> {
+    pub(super) fn produce_to_all(&mut self) -> Vec<(i16, i64)> {
         let conn = self.connect();
         for index in 0..6 {
             self.send(conn, &produce_to(index, -1, 60_000));

@@ -4,6 +4,7 @@
 mod authorizer;
 mod controlled_shutdown;
 mod directories;
+mod durable_epoch;
 mod early_connections;
 mod last_run;
 mod security;
