@@ -59,7 +59,7 @@ pub(super) fn is_superseded(
 /// The broker that has sent a request over the network, if its client id names one.
 pub(super) fn sender(context: &RequestContext, call: &ApiCall) -> Option<NodeId> {
     let connection = context.connections.get(call.reply_to.conn()?)?;
-    broker_of(&connection.client_id).filter(|id| context.image.broker(*id).is_some())
+    broker_of(connection.peer().client_id()).filter(|id| context.image.broker(*id).is_some())
 }
 
 /// The broker that uses this client id, in Ottla's or Kafka's spelling.

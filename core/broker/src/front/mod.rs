@@ -244,7 +244,7 @@ impl Front {
     pub fn on_closed(&mut self, conn: Conn, why: CloseReason) {
         let connection = self.context.connections.get(conn);
         let now = self.context.counters.now;
-        if let Some(broker) = connection.and_then(|it| it.broker) {
+        if let Some(broker) = connection.and_then(|it| it.peer().broker()) {
             self.context.departures.miss(now, broker);
         }
         self.authenticator.forget(conn);
@@ -496,10 +496,14 @@ impl Front {
         let Some(connection) = self.context.connections.get(conn) else {
             return false;
         };
-        let expected = self.context.config.security.protocol(connection.listener);
+        let expected = self
+            .context
+            .config
+            .security
+            .protocol(connection.peer().listener());
         let text = format!(
             "closed the connection from {}: {}",
-            connection.peer,
+            connection.peer().address(),
             protocol.why(expected)
         );
         self.context.warn_throttled(now, protocol.name(), text);

@@ -20,9 +20,11 @@ pub(crate) fn read(
 ) -> Result<ApiCall, String> {
     let found = context.connections.get(conn);
     let connection = found.expect("a frame comes from an open connection");
-    let (listener, pins) = (connection.listener, connection.pins);
-    let caller = Arc::clone(&connection.caller);
-    let is_authenticated = connection.admission != Admission::Unauthenticated;
+    let peer = connection.peer();
+    let listener = peer.listener();
+    let pins = connection.input().pins();
+    let caller = Arc::clone(peer.caller());
+    let is_authenticated = peer.admission() != Admission::Unauthenticated;
     let of_controller = context.config.is_controller_listener(listener);
     let mut reader = Reader::new(frame);
     let header = RequestHeader::read(&mut reader)
@@ -36,7 +38,7 @@ pub(crate) fn read(
         ));
     };
     let client_id = header.client_id.as_deref();
-    if connection.client.is_none() {
+    if peer.client().is_none() {
         let name = client_id.unwrap_or("");
         context.connections.identify(conn, name);
         if is_authenticated {

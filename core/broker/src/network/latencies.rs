@@ -6,7 +6,7 @@ use ottla_machine::{Inspect, Time, quoted};
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
-use super::connection::Connection;
+use super::connection::{Connection, Peer};
 use crate::limits;
 use crate::request::counters::Durations;
 use crate::request::timeline::{Phase, RequestKind, Timeline};
@@ -109,19 +109,19 @@ impl Latencies {
     /// Counts the requests that are finished, given that the kernel had accepted `sent` bytes of the
     /// connection's output at the time `at`.
     pub fn count_finished(&mut self, at: Time, sent: u64, connection: &mut Connection) {
-        while let Some(timeline) = connection.timelines.pop_finished(at, sent) {
-            self.count(at, &timeline, connection, false);
+        while let Some(timeline) = connection.timelines_mut().pop_finished(at, sent) {
+            self.count(at, &timeline, connection.peer(), false);
         }
     }
 
     /// Counts the requests of a closed connection, whose client may have given up on them.
     pub fn count_unfinished(&mut self, now: Time, connection: &mut Connection) {
-        for timeline in std::mem::take(&mut connection.timelines).into_unfinished(now) {
-            self.count(now, &timeline, connection, true);
+        for timeline in std::mem::take(connection.timelines_mut()).into_unfinished(now) {
+            self.count(now, &timeline, connection.peer(), true);
         }
     }
 
-    fn count(&mut self, now: Time, timeline: &Timeline, of: &Connection, is_cut_off: bool) {
+    fn count(&mut self, now: Time, timeline: &Timeline, of: &Peer, is_cut_off: bool) {
         let Some(kind) = timeline.kind else { return };
         let counts = &mut self.kinds[kind as usize];
         counts.total.add(timeline.phases.total());
@@ -137,7 +137,7 @@ impl Latencies {
             self.slow.push(SlowRequest {
                 kind,
                 timeline: *timeline,
-                client: format!("client {} at {}", quoted(&of.client_id), of.peer),
+                client: format!("client {} at {}", quoted(of.client_id()), of.address()),
                 is_cut_off,
                 suppressed,
             });

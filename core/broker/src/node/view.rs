@@ -85,7 +85,7 @@ impl Broker {
             .front
             .iter()
             .flat_map(|it| it.context.connections.open());
-        all.map(|connection| (connection.listener, &*connection.client_id))
+        all.map(|connection| (connection.peer().listener(), connection.peer().client_id()))
     }
 
     /// Whether a channel to another node had been unused for this long when the last call ended.
@@ -100,7 +100,11 @@ impl Broker {
             context.sessions.waiting().filter_map(|(call, wanted)| {
                 let connection = context.connections.get(call.reply_to.conn()?)?;
                 let topic = cluster::topic_of(&context.image, &wanted.topic)?;
-                Some((&*connection.client_id, &*topic.name, wanted.partition))
+                Some((
+                    connection.peer().client_id(),
+                    &*topic.name,
+                    wanted.partition,
+                ))
             })
         })
     }

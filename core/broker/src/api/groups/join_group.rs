@@ -82,7 +82,7 @@ pub(in crate::api) fn host(context: &RequestContext, call: &ApiCall) -> String {
         .reply_to
         .conn()
         .and_then(|it| context.connections.get(it));
-    let peer = connection.map(|it| &*it.peer);
+    let peer = connection.map(|it| it.peer().address());
     let address = peer.unwrap_or_default();
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     format!("/{}", host.trim_matches(['[', ']']))

@@ -185,7 +185,7 @@ fn response(
     let now = context.counters.now;
     let conn = call.reply_to.conn();
     let connection = conn.and_then(|conn| context.connections.get(conn));
-    let is_ottla = connection.is_some_and(|it| it.is_ottla);
+    let is_ottla = connection.is_some_and(|it| it.peer().is_ottla());
     let is_stopping = |id| {
         let broker = context.image.broker(ottla_machine::NodeId(id));
         broker.is_some_and(|it| it.in_controlled_shutdown)

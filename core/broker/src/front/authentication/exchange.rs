@@ -214,7 +214,7 @@ impl Authenticator {
             return;
         };
         let (previous, principal) = (
-            Arc::clone(&connection.caller),
+            Arc::clone(connection.peer().caller()),
             Principal::user(&identity.user),
         );
         let is_changed = login.session.is_some() && previous.principal != principal;

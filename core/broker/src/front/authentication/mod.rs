@@ -144,7 +144,7 @@ impl Authenticator {
     /// Restarts the timeout of a login that has just been delayed for the connection creation rate.
     pub fn extend_timeout(&mut self, context: &RequestContext, now: Now, conn: Conn) {
         let is_delayed = context.connections.get(conn).is_some_and(|it| {
-            it.muted_until.is_some() && it.admission == Admission::Unauthenticated
+            it.mute().is_active() && it.peer().admission() == Admission::Unauthenticated
         });
         if is_delayed {
             self.timers.set(conn, None);
@@ -190,7 +190,9 @@ impl Authenticator {
             self.report.count(login.listener, Outcome::Failed);
             let listener = &context.config.security.listeners[usize::from(login.listener)];
             let fields = [("listener", &*listener.name), ("reason", reason)];
-            context.audit.login_failed(&connection.caller, &fields);
+            context
+                .audit
+                .login_failed(connection.peer().caller(), &fields);
         }
     }
 
@@ -286,7 +288,10 @@ impl Authenticator {
             (Stage::Exchange(_), _) => self.on_exchange_request(context, now, at, call),
             (_, key) => {
                 let listener = login.listener(context);
-                let client = context.connections.get(at.0).map_or("", |it| &it.client_id);
+                let client = context
+                    .connections
+                    .get(at.0)
+                    .map_or("", |it| it.peer().client_id());
                 let why = format!(
                     "client {} sent {key} without logging in; set security.protocol={} in the \
                      client, and sasl.mechanism to one of {}",
@@ -397,10 +402,10 @@ impl Authenticator {
     /// Panics unless only authenticated connections are admitted.
     pub fn check(&self, context: &RequestContext) {
         for (conn, login) in &self.logins {
-            let connection = context.connections.get(*conn).filter(|it| !it.ended);
+            let connection = context.connections.get(*conn).filter(|it| it.is_open());
             let is_authenticated = matches!(login.stage, Stage::Authenticated);
             assert!(
-                connection.is_none_or(|it| it.admission.is_admitted() == is_authenticated),
+                connection.is_none_or(|it| it.peer().admission().is_admitted() == is_authenticated),
                 "a connection is admitted exactly while it is authenticated"
             );
         }
@@ -434,7 +439,7 @@ fn set_caller(context: &mut RequestContext, conn: Conn, principal: Principal, pr
     let address = context
         .connections
         .get(conn)
-        .and_then(|it| it.caller.address);
+        .and_then(|it| it.peer().caller().address);
     let caller = Caller {
         principal,
         address,

@@ -109,8 +109,9 @@ impl Report {
         let Some(connection) = context.connections.get(conn) else {
             return;
         };
-        self.count(connection.listener, outcome);
-        let listener = &context.config.security.listeners[usize::from(connection.listener)];
+        let peer = connection.peer();
+        self.count(peer.listener(), outcome);
+        let listener = &context.config.security.listeners[usize::from(peer.listener())];
         let is_renewal = outcome == Outcome::Reauthenticated;
         let fields = [
             ("listener", &*listener.name),
@@ -118,7 +119,7 @@ impl Report {
             ("token_id", token_id),
             ("reauthentication", if is_renewal { "true" } else { "" }),
         ];
-        context.audit.login(&connection.caller, &fields);
+        context.audit.login(peer.caller(), &fields);
     }
 
     /// Describes a mechanism's error, and counts an unknown key id.
@@ -136,12 +137,13 @@ impl Report {
 
     /// Reports a failure, unless the connection has already ended for another reason.
     pub fn failure(&mut self, context: &mut RequestContext, now: Now, conn: Conn, why: &Rejection) {
-        let Some(connection) = context.connections.get(conn).filter(|it| !it.ended) else {
+        let Some(connection) = context.connections.get(conn).filter(|it| it.is_open()) else {
             return;
         };
-        self.count(connection.listener, why.outcome);
+        let peer = connection.peer();
+        self.count(peer.listener(), why.outcome);
         let config = Arc::clone(&context.config);
-        let listener = &*config.security.listeners[usize::from(connection.listener)].name;
+        let listener = &*config.security.listeners[usize::from(peer.listener())].name;
         let (mechanism, user) = match &why.claim {
             Some((mechanism, user)) => (mechanism.name(), user.as_deref().unwrap_or("")),
             None => ("", ""),
@@ -152,7 +154,7 @@ impl Report {
             ("user", user),
             ("reason", &why.reason),
         ];
-        context.audit.login_failed(&connection.caller, &fields);
+        context.audit.login_failed(peer.caller(), &fields);
         let attempt = match (mechanism, user) {
             ("", _) => String::new(),
             (_, "") => format!("its {mechanism} login failed: "),
@@ -160,7 +162,8 @@ impl Report {
         };
         let text = format!(
             "closed the connection from {} on the listener {listener}: {attempt}{}",
-            connection.peer, why.reason
+            peer.address(),
+            why.reason
         );
         context.warn_throttled(now, why.kind, text);
         if why.claim.is_some() {

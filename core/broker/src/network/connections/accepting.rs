@@ -5,13 +5,13 @@
 //! read, and the limit applies unless that request is a node's. A candidate may log in only with a
 //! node's client id. A client can forge that, so a failed login bars its address for a while.
 
-use ottla_machine::{CloseMode, Conn, Emit, Level, Now, Peer, Time, sometimes};
+use ottla_machine::{CloseMode, Conn, Emit, Level, Now, Time, sometimes};
 use ottla_metadata::Image;
 use ottla_metadata::config::StaticConfig;
 
 use super::Connections;
 use crate::health::lease::ClientGate;
-use crate::network::connection::Connection;
+use crate::network::connection::{Connection, Peer, Role};
 use crate::network::quota::Verdict;
 use crate::{BrokerEffects, limits};
 
@@ -38,19 +38,21 @@ impl Connections {
         &mut self,
         now: Now,
         conn: Conn,
-        peer: Peer,
+        peer: ottla_machine::Peer,
         image: &Image,
         fx: &mut BrokerEffects,
     ) {
         let listener = peer.listener;
-        let of_node = usize::from(listener) >= self.clients;
-        if self.stopping && !of_node {
+        let role = match usize::from(listener) < self.clients {
+            true => Role::Client,
+            false => Role::QuorumGuest,
+        };
+        if self.stopping && role == Role::Client {
             fx.close(conn, CloseMode::Now);
             return;
         }
-        let mut connection = Connection::new(listener, peer.address, now.mono, self.switch);
-        connection.of_node = of_node;
-        let address = connection.caller.address;
+        let peer = Peer::new(listener, peer.address, role);
+        let address = peer.caller().address;
         let verdict = self
             .limits
             .on_opened(now.mono, image.quotas(), listener, address);
@@ -58,11 +60,12 @@ impl Connections {
             && image.brokers().nth(1).is_some()
             && self.barred.get(&address).is_none_or(|it| *it <= now.mono)
             && self.limits.expects_nodes(listener, address);
-        connection.is_counted = matches!(verdict, Verdict::Accept { .. });
-        if !connection.is_counted && !is_candidate {
-            return self.enforce(now, now.mono, (conn, &connection.peer), verdict, fx);
+        let is_counted = matches!(verdict, Verdict::Accept { .. });
+        if !is_counted && !is_candidate {
+            return self.enforce(now, now.mono, (conn, peer.address()), verdict, fx);
         }
-        let (peer, is_counted) = (connection.peer.clone(), connection.is_counted);
+        let name = peer.address().to_owned();
+        let connection = Connection::new(peer, is_counted, now.mono, self.switch);
         self.accepted += u64::from(is_counted);
         self.idle.set(conn, Some(now.mono.after_ms(self.idle_ms)));
         self.all.insert(conn, connection);
@@ -78,7 +81,7 @@ impl Connections {
                 },
             );
         } else {
-            self.enforce(now, now.mono, (conn, &peer), verdict, fx);
+            self.enforce(now, now.mono, (conn, &name), verdict, fx);
         }
         if is_counted && self.limits.displaces(listener) {
             self.displace_client(now, fx);
@@ -88,9 +91,9 @@ impl Connections {
     /// Applies the limit that a candidate exceeds, unless it has turned out to be a node's.
     pub fn decide_candidate(&mut self, now: Now, conn: Conn, fx: &mut BrokerEffects) {
         if let Some(candidate) = self.candidates.remove(&conn)
-            && let Some(client) = self.get(conn).filter(|it| !it.is_node)
+            && let Some(client) = self.get(conn).filter(|it| !it.role().is_node())
         {
-            let peer = client.peer.clone();
+            let peer = client.peer().address().to_owned();
             self.enforce(
                 now,
                 candidate.opened_at,
@@ -107,9 +110,9 @@ impl Connections {
             return;
         };
         self.limits.count(&candidate.verdict);
-        let address = self.all[&conn].caller.address;
+        let address = self.all[&conn].peer().caller().address;
         for (other, candidate) in &mut self.candidates {
-            candidate.may_log_in &= self.all[other].caller.address != address;
+            candidate.may_log_in &= self.all[other].peer().caller().address != address;
         }
         self.barred.retain(|_, until| now.mono < *until);
         if self.barred.len() < limits::BARRED_ADDRESSES {
@@ -166,7 +169,7 @@ impl Connections {
     pub fn set_gate(&mut self, gate: ClientGate, fx: &mut BrokerEffects) {
         self.gate = gate;
         if gate == ClientGate::Closed {
-            let clients = self.all.iter().filter(|(_, it)| !it.of_node && !it.is_node);
+            let clients = self.all.iter().filter(|(_, it)| it.role() == Role::Client);
             for conn in clients.map(|(conn, _)| *conn).collect::<Vec<_>>() {
                 self.abort(conn, fx);
             }
@@ -178,15 +181,15 @@ impl Connections {
 
     /// Closes the least recently used client connection, to keep the total at `max.connections`.
     fn displace_client(&mut self, now: Now, fx: &mut BrokerEffects) {
-        let open = self.all.iter().filter(|(_, it)| !it.ended);
-        let clients = open.filter(|(_, it)| !self.limits.is_protected(it.listener));
-        let Some((&conn, oldest)) = clients.min_by_key(|(_, it)| it.active) else {
+        let open = self.all.iter().filter(|(_, it)| it.is_open());
+        let clients = open.filter(|(_, it)| !self.limits.is_protected(it.peer().listener()));
+        let Some((&conn, oldest)) = clients.min_by_key(|(_, it)| it.active_at()) else {
             return;
         };
         let text = format!(
             "closed the connection from {}: max.connections is reached, and the inter-broker \
              listener takes precedence",
-            oldest.peer
+            oldest.peer().address()
         );
         if let Some(text) = self.repeated.line(now.mono, "displaced", text) {
             fx.note(Level::Warn, text);

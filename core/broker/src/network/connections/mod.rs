@@ -89,11 +89,11 @@ pub(crate) struct Connections {
 
 /// The size limit of a connection's next frame. Without a valid session, only a login may follow.
 fn max_frame(connection: &Connection, now: Now, logins: &[LoginBudget], of_requests: i32) -> i32 {
-    match connection.admission {
+    match connection.peer().admission() {
         admission if admission.has_expired(now.mono) => limits::EXPIRED_FRAME_BYTES,
         Admission::Expiring(_) | Admission::Granted => of_requests,
         Admission::Unauthenticated | Admission::Suspended => {
-            logins[usize::from(connection.listener)].max_frame
+            logins[usize::from(connection.peer().listener())].max_frame
         }
     }
 }
@@ -149,27 +149,27 @@ impl Connections {
 
     /// The connections that have not ended.
     pub fn open(&self) -> impl Iterator<Item = &Connection> {
-        self.all.values().filter(|connection| !connection.ended)
+        self.all.values().filter(|connection| connection.is_open())
     }
 
     /// Sets the name under which the connection's responses are counted.
     pub fn name(&mut self, conn: Conn, client: Client) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.client = Some(client);
+            connection.peer_mut().set_client(client);
         }
     }
 
     /// Records the connection's client id.
     pub fn identify(&mut self, conn: Conn, client_id: &str) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.client_id = client_id.into();
+            connection.peer_mut().set_client_id(client_id);
         }
     }
 
     /// Sets which of a connection's requests may run.
     pub fn admit(&mut self, conn: Conn, admission: Admission) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.admission = admission;
+            connection.peer_mut().set_admission(admission);
         }
         if admission.is_admitted() {
             self.logins.iter_mut().for_each(|it| it.release(conn));
@@ -179,54 +179,51 @@ impl Connections {
     /// Sets the sender of a connection's further requests.
     pub fn set_caller(&mut self, conn: Conn, caller: Arc<Caller>) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.caller = caller;
+            connection.peer_mut().set_caller(caller);
         }
     }
 
     /// Records that the peer is Ottla's client or node.
     pub fn mark_ottla(&mut self, conn: Conn) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.is_ottla = true;
+            connection.peer_mut().mark_ottla();
         }
     }
 
     /// Takes the name that [`Connections::defer_name`] has held back.
     pub fn take_deferred_name(&mut self, conn: Conn) -> Option<Box<str>> {
-        self.all.get_mut(&conn)?.software.take()
+        self.all.get_mut(&conn)?.peer_mut().take_deferred_software()
     }
 
     /// Holds back the name of a peer that has not authenticated, so that it creates no metrics.
     /// Returns whether the peer is one.
     pub fn defer_name(&mut self, conn: Conn, name: &str) -> bool {
         let connection = self.all.get_mut(&conn);
-        let connection = connection.filter(|it| it.admission == Admission::Unauthenticated);
-        connection
-            .map(|it| it.software = Some(name.into()))
-            .is_some()
+        connection.is_some_and(|it| it.peer_mut().defer_software(name))
     }
 
     /// Closes a connection immediately, unless it is sending its last responses.
     pub fn abort(&mut self, conn: Conn, fx: &mut BrokerEffects) {
-        if self.get(conn).is_some_and(|it| !it.ended) {
+        if self.get(conn).is_some_and(|it| it.is_open()) {
             self.close_now(conn, fx);
         }
     }
 
     /// Closes a connection and discards its unsent responses.
     fn close_now(&mut self, conn: Conn, fx: &mut BrokerEffects) {
-        let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted) else {
+        let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted()) else {
             return;
         };
-        (connection.ended, connection.is_aborted) = (true, true);
+        connection.abort();
         self.requests.cancel(conn, connection);
-        let unsent = std::mem::take(&mut connection.unsent);
-        self.release_responses(unsent.bytes());
+        let unsent = connection.output_mut().discard();
+        self.release_responses(unsent);
         fx.close(conn, CloseMode::Now);
     }
 
     /// Closes a connection to free its memory, and logs the reason.
     fn evict(&mut self, now: Now, conn: Conn, why: &'static str, fx: &mut BrokerEffects) {
-        let peer = self.get(conn).map_or("", |it| &it.peer);
+        let peer = self.get(conn).map_or("", |it| it.peer().address());
         let text = format!("closed the connection from {peer}: {why}");
         if let Some(text) = self.repeated.line(now.mono, why, text) {
             fx.note(Level::Warn, text);
@@ -240,7 +237,7 @@ impl Connections {
         let of_client = self
             .all
             .iter()
-            .filter(|(_, it)| *it.client_id == *client_id);
+            .filter(|(_, it)| it.peer().client_id() == client_id);
         for conn in of_client.map(|(conn, _)| *conn).collect::<Vec<_>>() {
             self.abort(conn, fx);
         }
@@ -252,7 +249,7 @@ impl Connections {
             return;
         };
         self.bytes_in += connection.on_received(bytes, now.mono) as u64;
-        if connection.muted_until.is_some() {
+        if connection.mute().is_active() {
             self.set_input_aside(conn);
         }
         self.run(conn);
@@ -263,10 +260,10 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        let waits = 0 < connection.buffered();
+        let waits = 0 < connection.input().buffered();
         self.bytes_out += connection.on_sent(to, now.mono);
         self.latencies.count_finished(at, to, connection);
-        let released = connection.unsent.release(now.mono, to);
+        let released = connection.output_mut().release(now.mono, to);
         self.release_responses(released);
         if waits {
             self.run(conn);
@@ -282,23 +279,23 @@ impl Connections {
         self.idle.set(conn, None);
         self.awaited.remove(&conn);
         self.logins.iter_mut().for_each(|it| it.release(conn));
-        if connection.is_counted {
-            (self.limits).on_closed(connection.listener, connection.caller.address);
+        if connection.is_counted() {
+            let peer = connection.peer();
+            (self.limits).on_closed(peer.listener(), peer.caller().address);
         }
         self.candidates.remove(&conn);
         self.mutes.forget(conn);
-        self.mutes.held -= connection.set_aside;
+        self.mutes.held -= connection.mute().set_aside();
         self.release_requests(conn, &mut connection);
-        self.release_responses(connection.unsent.bytes());
+        self.release_responses(connection.output().unsent().bytes());
         self.latencies.count_unfinished(now, &mut connection);
         connection.waiters()
     }
 
     fn run(&mut self, conn: Conn) {
         if let Some(connection) = self.all.get_mut(&conn)
-            && !connection.runnable
+            && connection.mark_runnable()
         {
-            connection.runnable = true;
             self.runnable.push_back(conn);
         }
     }
@@ -307,7 +304,7 @@ impl Connections {
     pub fn next_runnable(&mut self) -> Option<Conn> {
         let conn = self.runnable.pop_front()?;
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.runnable = false;
+            connection.on_run();
         }
         Some(conn)
     }
@@ -317,11 +314,11 @@ impl Connections {
         self.run(conn);
     }
 
-    /// See [`Connection::watch_for_close`].
+    /// Keeps reading if the next request must not run after its sender has closed the connection.
     pub fn watch_for_close(&mut self, conn: Conn, is_unsafe_late: impl Fn(&[u8]) -> bool) {
         plant!(self.switch, "late-marker-applied" => return);
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.watch_for_close(is_unsafe_late);
+            connection.input_mut().watch_for_close(is_unsafe_late);
         }
     }
 
@@ -348,11 +345,11 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return self.requests.release((conn, slot));
         };
-        let (size, unsent) = (reply.size(), connection.unsent.bytes());
+        let (size, unsent) = (reply.size(), connection.output().unsent().bytes());
         connection.complete(slot, reply);
         let (left, drained) = connection.drain_completed(now);
         self.latencies.count_finished(now, 0, connection);
-        self.responses.used += connection.unsent.bytes() - unsent;
+        self.responses.used += connection.output().unsent().bytes() - unsent;
         if drained.is_empty() {
             // The response takes the request's place until the earlier ones are complete.
             self.requests.resize((conn, slot), size);
@@ -361,8 +358,7 @@ impl Connections {
         if self.stopping && !connection.is_busy() {
             return self.end(conn);
         }
-        if left != OutputState::Nothing && !connection.dirty {
-            connection.dirty = true;
+        if left != OutputState::Nothing && connection.output_mut().mark_dirty() {
             self.dirty.push_back(conn);
         }
         self.run(conn);
@@ -381,7 +377,8 @@ impl Connections {
             return;
         };
         // The client sees only a closed connection, so the log has to name the cause.
-        let text = format!("closed the connection from {}: {why}", connection.peer);
+        let peer = connection.peer().address();
+        let text = format!("closed the connection from {peer}: {why}");
         let kind = slot.map_or("invalid request size", |_| "invalid request");
         if let Some(text) = self.repeated.line(now.mono, kind, text) {
             fx.note(Level::Warn, text);
@@ -396,11 +393,10 @@ impl Connections {
     pub fn end(&mut self, conn: Conn) {
         self.awaited.remove(&conn);
         if let Some(connection) = self.all.get_mut(&conn)
-            && !connection.ended
+            && connection.is_open()
         {
-            connection.ended = true;
-            if !connection.dirty {
-                connection.dirty = true;
+            connection.end();
+            if connection.output_mut().mark_dirty() {
                 self.dirty.push_back(conn);
             }
         }
@@ -422,22 +418,19 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        connection.is_served = true;
+        connection.input_mut().serve();
         let max_frame = max_frame(connection, now, &self.logins, self.most_frame);
         let reads_ahead = self.requests.allows_read_ahead(connection);
         let Some(want) = connection.want(max_frame, reads_ahead) else {
-            connection.on_held_up(now.mono);
-            return connection.detach_input();
+            return connection.on_held_up(now.mono);
         };
         self.requests.set_read_ahead(connection, reads_ahead);
-        self.mutes.held -= std::mem::take(&mut connection.set_aside);
-        connection.on_receive_issued(&want);
-        let has_input = !want.carry.is_empty();
-        connection.timelines.on_receive_issued(now.mono, has_input);
+        self.mutes.held -= connection.mute_mut().release();
+        connection.on_receive_issued(now.mono, &want);
         let announced = if want.least > 4 { want.least } else { 0 };
         fx.receive(conn, want);
-        if connection.admission == Admission::Unauthenticated {
-            let listener = usize::from(connection.listener);
+        if connection.peer().admission() == Admission::Unauthenticated {
+            let listener = usize::from(connection.peer().listener());
             self.logins[listener].charge(now.mono, conn, announced);
             while let Some(conn) = self.logins[listener].evict(now.mono) {
                 let why = "it has not logged in, and its listener has too many such connections or \
@@ -455,16 +448,13 @@ impl Connections {
     /// Ends the turn: sends output, resumes reading, and closes idle or stalled connections.
     pub fn settle(&mut self, now: Now, fx: &mut BrokerEffects) {
         while let Some(conn) = self.dirty.pop_front() {
-            let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted) else {
+            let Some(connection) = self.all.get_mut(&conn).filter(|it| !it.is_aborted()) else {
                 continue;
             };
-            connection.dirty = false;
-            if let Some(parts) = connection.output() {
-                connection.active = now.mono;
-                connection.unsent.on_queued(now.mono);
+            if let Some(parts) = connection.take_output(now.mono) {
                 fx.send(conn, parts);
             }
-            if connection.ended {
+            if !connection.is_open() {
                 fx.close(conn, CloseMode::Drained);
             }
         }
@@ -491,12 +481,12 @@ impl Connections {
             let Some(connection) = self.all.get_mut(&conn) else {
                 continue;
             };
-            let is_held = connection.muted_until.is_some() || self.gated.contains(&conn);
+            let is_held = connection.mute().is_active() || self.gated.contains(&conn);
             let busy = connection.is_busy() || is_held;
-            let active = if busy && !connection.ended {
+            let active = if busy && connection.is_open() {
                 now.mono
             } else {
-                connection.active
+                connection.active_at()
             };
             let until = active.after_ms(self.idle_ms);
             if until > now.mono {
@@ -529,13 +519,17 @@ impl Connections {
     pub fn check(&self) {
         self.all.values().for_each(Connection::check);
         self.check_requests();
-        let unsent: usize = self.all.values().map(|it| it.unsent.bytes()).sum();
+        let unsent: usize = self
+            .all
+            .values()
+            .map(|it| it.output().unsent().bytes())
+            .sum();
         assert_eq!(self.responses.used, unsent, "unsent responses are counted");
-        let set_aside: usize = self.all.values().map(|it| it.set_aside).sum();
+        let set_aside: usize = self.all.values().map(|it| it.mute().set_aside()).sum();
         assert_eq!(self.mutes.held, set_aside, "the muted bytes are counted");
         assert_eq!(
             self.limits.open(),
-            self.all.values().filter(|it| it.is_counted).count(),
+            self.all.values().filter(|it| it.is_counted()).count(),
             "connections are counted"
         );
     }
@@ -566,9 +560,13 @@ impl Connections {
     pub fn stop(&mut self) {
         self.stopping = true;
         let awaited = |(conn, connection): (&Conn, &Connection)| {
-            (!connection.ended && connection.has_pending_response()).then_some(*conn)
+            (connection.is_open() && connection.has_pending_response()).then_some(*conn)
         };
-        let clients = || self.all.iter().filter(|(_, it)| !it.of_node);
+        let clients = || {
+            self.all
+                .iter()
+                .filter(|(_, it)| !it.role().uses_controller_listener())
+        };
         self.awaited = clients().filter_map(awaited).collect_btree();
         let rest = clients().map(|(conn, _)| conn);
         let rest = rest.filter(|conn| !self.awaited.contains(conn));
@@ -586,8 +584,11 @@ impl Connections {
 
     /// Whether other brokers are connected to this node's controller.
     pub fn has_brokers(&self) -> bool {
-        let mut nodes = self.all.values().filter(|it| it.of_node);
-        nodes.any(|it| it.broker.is_some())
+        let mut nodes = self
+            .all
+            .values()
+            .filter(|it| it.role().uses_controller_listener());
+        nodes.any(|it| it.peer().broker().is_some())
     }
 
     /// Whether the shutdown still waits for responses.
@@ -597,19 +598,24 @@ impl Connections {
 
     /// Whether all client connections are closed.
     pub fn is_empty(&self) -> bool {
-        self.all.values().all(|connection| connection.of_node)
+        self.all
+            .values()
+            .all(|it| it.role().uses_controller_listener())
     }
 
     /// Records that this connection carries a broker's heartbeats or fetches.
     pub fn belongs_to(&mut self, conn: Conn, node: NodeId) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.broker = Some(node);
+            connection.peer_mut().set_broker(node);
         }
     }
 
     /// Requests input on the connections of the controller listener.
     pub fn read_nodes(&mut self, now: Now, fx: &mut BrokerEffects) {
-        let nodes = self.all.iter().filter(|(_, it)| it.of_node);
+        let nodes = self
+            .all
+            .iter()
+            .filter(|(_, it)| it.role().uses_controller_listener());
         let nodes: Vec<Conn> = nodes.map(|(conn, _)| *conn).collect();
         for conn in nodes {
             self.read(now, conn, fx);

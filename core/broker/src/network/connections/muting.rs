@@ -84,7 +84,7 @@ impl Connections {
     /// Records whether a connection's next fetch has waited for its turn.
     pub fn set_fetch_turn(&mut self, conn: Conn, has_turn: bool) {
         if let Some(connection) = self.all.get_mut(&conn) {
-            connection.has_fetch_turn = has_turn;
+            connection.mute_mut().set_fetch_turn(has_turn);
         }
     }
 
@@ -92,7 +92,7 @@ impl Connections {
         let Some(connection) = self.all.get_mut(&conn) else {
             return;
         };
-        connection.muted_until = Some(until);
+        connection.mute_mut().start(until);
         self.mutes.ends.set(conn, Some(until));
         self.mutes.causes.extend(cause.map(|it| (conn, it)));
         self.set_input_aside(conn);
@@ -104,16 +104,14 @@ impl Connections {
             let bytes = self
                 .requests
                 .cancel(conn, connection)
-                .max(connection.buffered());
-            let added = bytes.saturating_sub(connection.set_aside);
-            connection.set_aside += added;
-            self.mutes.held += added;
+                .max(connection.input().buffered());
+            self.mutes.held += connection.mute_mut().charge(bytes);
         }
     }
 
     /// How long a connection remains muted, rounded up.
     pub fn muted_ms(&self, now: Time, conn: Conn) -> i32 {
-        let until = self.all.get(&conn).and_then(|it| it.muted_until);
+        let until = self.all.get(&conn).and_then(|it| it.mute().until());
         let remaining_ns = until.map_or(0, |it| it.0.saturating_sub(now.0));
         i32::try_from(remaining_ns.div_ceil(1_000_000)).unwrap_or(i32::MAX)
     }
@@ -122,7 +120,7 @@ impl Connections {
     pub fn on_quotas(&mut self, now: Time, quotas: &Quotas) {
         let lifted = self.mutes.causes.iter().filter(|(conn, cause)| {
             let connection = self.all.get(conn);
-            connection.is_some_and(|it| cause.is_lifted(quotas, &it.caller.principal))
+            connection.is_some_and(|it| cause.is_lifted(quotas, &it.peer().caller().principal))
         });
         for conn in lifted.map(|(conn, _)| *conn).collect::<Vec<_>>() {
             self.unmute(now, conn);
@@ -132,9 +130,9 @@ impl Connections {
     fn unmute(&mut self, now: Time, conn: Conn) {
         self.mutes.forget(conn);
         if let Some(connection) = self.all.get_mut(&conn) {
-            (connection.muted_until, connection.active) = (None, now);
+            connection.unmute(now);
             // A connection that was delayed during startup is read when its listener is served.
-            if connection.is_served {
+            if connection.input().is_served() {
                 self.run(conn);
             }
         }
@@ -147,11 +145,14 @@ impl Connections {
             self.unmute(now.mono, conn);
         }
         while self.mutes.limit < self.mutes.held {
-            let largest = self.all.iter_mut().max_by_key(|(_, it)| it.set_aside);
+            let largest = self
+                .all
+                .iter_mut()
+                .max_by_key(|(_, it)| it.mute().set_aside());
             let Some((&conn, connection)) = largest else {
                 return;
             };
-            self.mutes.held -= std::mem::take(&mut connection.set_aside);
+            self.mutes.held -= connection.mute_mut().release();
             let why = "it keeps sending while it is throttled, and throttled connections hold too \
                        much memory";
             self.evict(now, conn, why, fx);

@@ -80,23 +80,24 @@ impl RequestMemory {
     /// Whether a connection's next read may be a large one.
     pub fn allows_read_ahead(&self, connection: &Connection) -> bool {
         // A read between frames may stay outstanding for as long as its connection is idle.
-        let slots = match connection.buffered() {
+        let slots = match connection.input().buffered() {
             0 => self.max_readers / 2,
             _ => self.max_readers,
         };
-        connection.is_streaming() && self.readers - usize::from(connection.reads_ahead) < slots
+        connection.input().is_streaming()
+            && self.readers - usize::from(connection.input().reads_ahead()) < slots
     }
 
     pub fn set_read_ahead(&mut self, connection: &mut Connection, reads_ahead: bool) {
-        self.readers -= usize::from(connection.reads_ahead);
+        self.readers -= usize::from(connection.input().reads_ahead());
         self.readers += usize::from(reads_ahead);
-        connection.reads_ahead = reads_ahead;
+        connection.input_mut().set_reads_ahead(reads_ahead);
     }
 
     /// Leases memory for a connection's next frame, or queues the connection.
     fn acquire(&mut self, now: Now, conn: Conn, connection: &mut Connection, size: usize) {
         let (class, bytes) = (connection.class(size), size + limits::REQUEST_OVERHEAD);
-        let is_own = connection.is_small(size) && !connection.is_busy();
+        let is_own = connection.input().is_small(size) && !connection.is_busy();
         let pool = self.pool(class);
         let lease = match class {
             RequestClass::Produce => pool.acquire(conn, bytes),
@@ -104,16 +105,16 @@ impl RequestMemory {
             RequestClass::Client => pool.acquire(conn, bytes),
             RequestClass::Node => Some(pool.charge(Account::Arriving, bytes)),
         };
-        connection.memory = match lease {
+        connection.input_mut().replace_memory(match lease {
             Some(lease) => FrameMemory::Leased(lease, now.mono),
             None => FrameMemory::Awaited(class),
-        };
+        });
     }
 
     /// Gives up the memory of a connection's next frame, or its place in the queue. Returns the
     /// bytes that this frees.
     pub fn cancel(&mut self, conn: Conn, connection: &mut Connection) -> usize {
-        match std::mem::take(&mut connection.memory) {
+        match connection.input_mut().replace_memory(FrameMemory::None) {
             FrameMemory::None => {}
             FrameMemory::Awaited(class) => self.pool(class).cancel(conn),
             FrameMemory::Leased(lease, _) => {
@@ -131,20 +132,21 @@ impl RequestMemory {
         conn: Conn,
         connection: &mut Connection,
         size: usize,
+        overlapping: Option<i16>,
     ) -> NextFrame {
-        let (slot, mut frame, mut is_shared) = connection.take(now.mono, size);
-        connection.pins = size + connection.excess(size).unwrap_or(0);
-        if let FrameMemory::Leased(mut lease, _) = std::mem::take(&mut connection.memory) {
+        let (slot, mut frame, mut is_shared) = connection.take(now.mono, size, overlapping);
+        let input = connection.input_mut();
+        if let FrameMemory::Leased(mut lease, _) = input.replace_memory(FrameMemory::None) {
             let pool = self.pool(lease.class);
             // While memory is plentiful, pinning the shared buffer is cheaper than a copy.
             let is_plentiful = pool.pooled() + limits::RECEIVE_BUFFER_BYTES < pool.limit() / 4;
-            let has_records = lease.class == RequestClass::Produce && !connection.is_small(size);
+            let has_records = lease.class == RequestClass::Produce && !input.is_small(size);
             if is_shared && has_records && is_plentiful {
-                (connection.pins, is_shared) =
-                    (connection.pins.max(limits::RECEIVE_BUFFER_BYTES), false);
+                input.pin_shared_buffer();
+                is_shared = false;
             }
             if lease.account == Account::Arriving {
-                let bytes = connection.pins + limits::REQUEST_OVERHEAD;
+                let bytes = input.pins() + limits::REQUEST_OVERHEAD;
                 pool.change(&mut lease, Account::Started, bytes);
             }
             self.started.insert((conn, slot), lease);
@@ -207,13 +209,16 @@ impl Connections {
             Ok(size) => size,
             Err(next) => return next,
         };
-        let is_admitted = connection.admission.is_admitted();
-        let head = connection.head(size);
+        let peer = connection.peer();
+        let admission = peer.admission();
+        let is_admitted = admission.is_admitted();
+        let head = connection.input().head(size);
         let overlapping = overlaps(head.0).filter(|_| is_admitted);
-        let claims_node = connection.of_node || connection.broker.is_some() || head.claims_node();
+        let claims_node =
+            peer.role().uses_controller_listener() || peer.broker().is_some() || head.claims_node();
         let key = head.key().unwrap_or(ApiKey::ApiVersions);
-        connection.is_node =
-            is_admitted && claims_node && authorizer.allows_node(&connection.caller, key);
+        let is_node = is_admitted && claims_node && authorizer.allows_node(peer.caller(), key);
+        connection.peer_mut().on_request(is_node);
         if let Some(candidate) = self.candidates.get(&conn)
             && (is_admitted || !claims_node || !candidate.may_log_in)
         {
@@ -230,26 +235,27 @@ impl Connections {
         let is_next = connection.may_start(overlapping);
         // A client's frame holds no memory while it waits for an earlier request. A node's is read,
         // so that a close behind it is noticed.
-        let needs_memory = connection.admission != Admission::Unauthenticated
+        let needs_memory = admission != Admission::Unauthenticated
             && (is_next || connection.class(size) == RequestClass::Node);
         if matches!(
-            connection.memory,
+            connection.input().memory(),
             FrameMemory::Awaited(RequestClass::Client)
-        ) && connection.is_small(size)
+        ) && connection.input().is_small(size)
             && !connection.is_busy()
         {
             // The connection's own memory is free now, and a heartbeat may be behind this frame.
             self.requests.cancel(conn, connection);
         }
-        if needs_memory && matches!(connection.memory, FrameMemory::None) {
+        if needs_memory && matches!(connection.input().memory(), FrameMemory::None) {
             self.requests.acquire(now, conn, connection, size);
         }
-        let is_ready = is_next && connection.has_memory() && size <= connection.buffered();
+        let input = connection.input();
+        let is_ready = is_next && input.has_memory(admission) && size <= input.buffered();
         if !is_ready || !self.responses.admits(conn, connection, size) {
             return NextFrame::Nothing;
         }
-        connection.overlapping = overlapping;
-        self.requests.start(now, conn, connection, size)
+        self.requests
+            .start(now, conn, connection, size, overlapping)
     }
 
     /// Records that a waiting request no longer refers to its frame.
@@ -311,16 +317,20 @@ impl Connections {
                 sometimes!(fx, "a connection waited for buffer space");
                 let connection = self.all.get_mut(&conn);
                 let connection = connection.expect("a closed connection has left the queue");
-                connection.memory = FrameMemory::Leased(lease, now.mono);
+                let memory = FrameMemory::Leased(lease, now.mono);
+                connection.input_mut().replace_memory(memory);
                 self.run(conn);
             }
         }
         let of_nodes = RequestClass::Node;
         while limits::NODE_REQUEST_BYTES < self.requests.pool(of_nodes).bytes(Account::Arriving) {
-            let frames = self.all.iter().filter_map(|(conn, it)| match it.memory {
-                FrameMemory::Leased(lease, at) if lease.class == of_nodes => Some((at, *conn)),
-                _ => None,
-            });
+            let frames = self
+                .all
+                .iter()
+                .filter_map(|(conn, it)| match it.input().memory() {
+                    FrameMemory::Leased(lease, at) if lease.class == of_nodes => Some((at, *conn)),
+                    _ => None,
+                });
             let (_, oldest) = frames.min().expect("a connection holds the arriving bytes");
             self.evict(now, oldest, STALLED, fx);
         }
@@ -328,9 +338,11 @@ impl Connections {
 
     /// Closes the connections that do not finish their frames while others wait for that memory.
     pub(super) fn close_stalled_senders(&mut self, now: Now, fx: &mut BrokerEffects) {
-        let is_stalled = |connection: &Connection| match connection.memory {
+        let is_stalled = |connection: &Connection| match connection.input().memory() {
             // It waits for the responses of other connections.
-            _ if connection.has_complete_frame() && connection.unsent.bytes() == 0 => false,
+            _ if connection.has_complete_frame() && connection.output().unsent().bytes() == 0 => {
+                false
+            }
             FrameMemory::Leased(lease, since) if lease.account != Account::Connection => {
                 let transfer_ms = (lease.bytes / limits::FRAME_BYTES_PER_MS) as i64;
                 0 < self.requests.pools[lease.class as usize].waiting()
@@ -352,7 +364,7 @@ impl Connections {
         let leases = memory.started.values().chain(abandoned);
         let (mut leased, mut waiting) = (leases.map(|it| it.bytes).sum::<usize>(), 0);
         for connection in self.all.values() {
-            match connection.memory {
+            match connection.input().memory() {
                 FrameMemory::None => {}
                 FrameMemory::Awaited(_) => waiting += 1,
                 FrameMemory::Leased(lease, _) => leased += lease.bytes,
@@ -361,7 +373,11 @@ impl Connections {
         let held: usize = memory.pools.iter().map(RequestPool::leased).sum();
         assert_eq!(held, leased, "the held bytes equal the leases");
         assert_eq!(memory.waiting(), waiting, "waiting connections are queued");
-        let readers = self.all.values().filter(|it| it.reads_ahead).count();
+        let readers = self
+            .all
+            .values()
+            .filter(|it| it.input().reads_ahead())
+            .count();
         assert_eq!(memory.readers, readers, "read-ahead is counted");
     }
 }

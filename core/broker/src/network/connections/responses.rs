@@ -54,13 +54,13 @@ impl ResponsePool {
 
     /// Whether a connection's next request may start. If not, a later send resumes it.
     pub fn admits(&mut self, conn: Conn, connection: &mut Connection, size: usize) -> bool {
-        if self.used <= self.limit / 2 || connection.is_node {
+        if self.used <= self.limit / 2 || connection.role().is_node() {
             return true;
         }
-        if 0 < connection.unsent.bytes() {
+        if 0 < connection.output().unsent().bytes() {
             return false;
         }
-        let head = connection.head(size);
+        let head = connection.input().head(size);
         let (must_wait, queue) = match head.is_brief() {
             true => (self.is_full(), &mut self.waiting_brief),
             false => (self.is_under_pressure(), &mut self.waiting),
@@ -68,7 +68,8 @@ impl ResponsePool {
         if !must_wait || head.has_small_response() {
             return true;
         }
-        if !std::mem::replace(&mut connection.awaits_response_memory, true) {
+        if !connection.output().awaits_memory() {
+            connection.output_mut().set_awaits_memory(true);
             queue.push(conn);
         }
         false
@@ -98,7 +99,7 @@ impl Connections {
         }
         for conn in resumed {
             if let Some(connection) = self.all.get_mut(&conn) {
-                connection.awaits_response_memory = false;
+                connection.output_mut().set_awaits_memory(false);
             }
             self.run(conn);
         }
@@ -112,8 +113,8 @@ impl Connections {
         }
         let all = self.all.iter();
         let mut stalled: Vec<(Reverse<usize>, Conn)> = all
-            .filter(|(_, it)| it.unsent.is_stalled(now.mono))
-            .map(|(conn, it)| (Reverse(it.unsent.bytes()), *conn))
+            .filter(|(_, it)| it.output().unsent().is_stalled(now.mono))
+            .map(|(conn, it)| (Reverse(it.output().unsent().bytes()), *conn))
             .collect();
         stalled.sort_unstable();
         for (_, conn) in stalled {

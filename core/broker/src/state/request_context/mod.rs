@@ -252,7 +252,7 @@ impl RequestContext {
             .reply_to
             .conn()
             .and_then(|conn| self.connections.get(conn));
-        let client = connection.and_then(|it| it.client);
+        let client = connection.and_then(|it| it.peer().client());
         self.counters.count_response(client, call);
     }
 
@@ -282,7 +282,7 @@ impl RequestContext {
             .reply_to
             .conn()
             .and_then(|conn| self.connections.get(conn));
-        let peer = connection.map(|it| &*it.peer);
+        let peer = connection.map(|it| it.peer().address());
         let id = quoted(id.as_deref().unwrap_or_default());
         if let (ReplyTarget::Enveloped(..), Some(address)) = (call.reply_to, call.caller.address) {
             return format!("client {id} at {address}");

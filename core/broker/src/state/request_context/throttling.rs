@@ -47,14 +47,18 @@ impl RequestContext {
             ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return None,
             _ if self.config.is_controller_listener(call.listener) => true,
             // Without logins, nodes and clients share the quota of the anonymous user.
-            ApiKey::ApiVersions | ApiKey::DescribeConfigs => self.connections.get(conn)?.is_node,
+            ApiKey::ApiVersions | ApiKey::DescribeConfigs => {
+                self.connections.get(conn)?.role().is_node()
+            }
             ApiKey::AddPartitionsToTxn => call.version >= 4,
             ApiKey::ListOffsets => has_replica_id(),
             ApiKey::OffsetForLeaderEpoch => call.version >= 3 && has_replica_id(),
             key => is_node_api(key),
         };
         let is_node = || (self.guard(call)).allows(Operation::ClusterAction, Resource::Cluster);
-        if !self.connections.get(conn)?.admission.is_admitted() || (is_node_request && is_node()) {
+        if !self.connections.get(conn)?.peer().admission().is_admitted()
+            || (is_node_request && is_node())
+        {
             return None;
         }
         Some((conn, sender(call)?))
@@ -129,7 +133,7 @@ impl RequestContext {
     /// delay.
     pub fn throttle_fetch(&mut self, call: &ApiCall, bytes: usize) -> Option<i32> {
         let (conn, payer) = self.payer(call)?;
-        let has_turn = self.connections.get(conn)?.has_fetch_turn;
+        let has_turn = self.connections.get(conn)?.mute().has_fetch_turn();
         let mut of_bytes = self.delay(&payer, QuotaKey::ConsumerByteRate, bytes as f64);
         if has_turn && of_bytes.0 <= limits::FETCH_TURN_EXCESS_MS {
             of_bytes.0 = 0;

@@ -182,13 +182,14 @@ impl Harness {
     }
 
     fn caller_of(&self, conn: Conn) -> (&str, Proof) {
-        let caller = &self
+        let caller = self
             .front
             .context
             .connections
             .get(conn)
             .expect("open")
-            .caller;
+            .peer()
+            .caller();
         (caller.principal.as_str(), caller.proof)
     }
 

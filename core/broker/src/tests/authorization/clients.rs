@@ -104,7 +104,7 @@ fn fetch_with_a_replica_id_needs_cluster_action() {
         assert_eq!(fetched(&mut harness, conn).1, [(expected, 0)]);
         let context = &harness.front.context;
         let connection = context.connections.get(conn).expect("it is open");
-        assert_eq!(connection.broker.is_some(), expected == 0);
+        assert_eq!(connection.peer().broker().is_some(), expected == 0);
         assert_eq!(context.sessions.counts().0, usize::from(expected == 0));
     }
 }
