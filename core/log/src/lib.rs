@@ -88,7 +88,10 @@ pub use producer_state::ProducerEntry;
 pub use read::batch_range::{BatchRange, RangeRead};
 pub use read::blocks::{Absent, BlockKey, Blocks};
 pub use read::extract::{Extracted, ExtractedRecord, Selection};
-pub use scrub::{Audit, Fill, FillPart, Patched, SegmentFile, Unusable, Verification, Verified};
+pub use scrub::{
+    Audit, CrossingScan, Ending, Fill, FillPart, LossPlan, OpenTransaction, Patched, ScanProgress,
+    SegmentFile, UnknownOutcome, Unusable, Verification, Verified,
+};
 pub use segments::scan::{Scan, Scanned};
 pub use transactions::{BeginTransaction, EndTransaction, UncommittedMarkers};
 pub use verifier::{CorruptRange, Expectations, IntactBatch, Verifier};

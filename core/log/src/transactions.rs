@@ -7,12 +7,10 @@
 //! - Exact undo: undoing a marker restores the open transaction.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
-use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Now, Offset, ProducerId, shrink};
 use ottla_record::{
-    ABORT, Batch, BuilderSettings, COMMIT, Header, NO_TIMESTAMP, control_batch, control_kind,
+    ABORT, Batch, BuilderSettings, COMMIT, Header, control_batch, control_kind,
     end_transaction_epoch, end_transaction_value,
 };
 
@@ -191,27 +189,6 @@ impl Log {
             });
         }
         (before, first)
-    }
-
-    /// Replacements for the abort markers that the transaction index lists among these offsets.
-    /// Without its marker, a consumer would take the producer's next transaction for aborted too.
-    pub(crate) fn abort_markers_in(&self, offsets: &Range<Offset>) -> Vec<(Offset, Bytes)> {
-        let aborted = self.aborted.overlapping(offsets.start, offsets.end);
-        let markers = aborted.filter(|it| it.last < offsets.end.0).map(|it| {
-            let (epoch, coordinator_epoch) = self.producers.epochs_of(ProducerId(it.producer_id));
-            let settings = BuilderSettings {
-                base_offset: it.last,
-                leader_epoch: self.epoch_at(Offset(it.last)).0.max(0),
-                producer_id: it.producer_id,
-                producer_epoch: epoch,
-                transactional: true,
-                ..BuilderSettings::default()
-            };
-            let value = end_transaction_value(coordinator_epoch);
-            let batch = control_batch(settings, NO_TIMESTAMP, &[(ABORT, &value)]);
-            (Offset(it.last), batch)
-        });
-        markers.collect()
     }
 
     /// Stops tracking transactions whose markers are below the high watermark.

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_record::Header;
 
+use super::loss::LossPlan;
 use crate::filler::{filler, is_filler};
 use crate::leader_epochs::LeaderEpochs;
 use crate::{CorruptRange, Log, Verifier, repair_header};
@@ -61,13 +62,13 @@ pub struct Fill {
     covered: Offset,
     /// The records below this offset are deleted, and fillers replace them.
     log_start: Offset,
-    /// The abort markers that can be restored if no replica has them, in order.
-    markers: Vec<(Offset, Bytes)>,
+    /// The transaction markers to restore, in order, or `None` if no offset may be given up.
+    markers: Option<Vec<(Offset, Bytes)>>,
 }
 
 impl Log {
-    /// Starts filling a hole. With `accepts_loss`, any batches fit, and fillers replace the rest.
-    pub fn begin_fill(&self, hole: &CorruptRange, accepts_loss: bool) -> Fill {
+    /// Starts filling a hole. With a `loss`, any batches fit, and fillers replace the rest.
+    pub fn begin_fill(&self, hole: &CorruptRange, loss: Option<&LossPlan>) -> Fill {
         let Range { start, end } = hole.offsets;
         let anchor = self.guessed_epoch_start(end);
         let covered = self.covered();
@@ -82,13 +83,10 @@ impl Log {
             may_be_compacted: self.config.compact || start < self.compaction.cleaned,
             is_partial: false,
             diverges_at: None,
-            accepts_loss: accepts_loss && covered < end,
+            accepts_loss: loss.is_some() && covered < end,
             covered,
             log_start: self.start,
-            markers: match accepts_loss {
-                true => self.abort_markers_in(&hole.offsets),
-                false => Vec::new(),
-            },
+            markers: loss.and_then(|it| it.markers_in(&hole.offsets)),
         }
     }
 }
@@ -187,6 +185,10 @@ impl Fill {
         if offsets.start < self.filled_to || offsets.start < end && end < offsets.end {
             return Err(Unusable::Different);
         }
+        if !is_filler(header) && offsets.start < end {
+            // The plan knows neither this batch's transaction, nor that its offsets are taken.
+            (self.markers).take_if(|it| header.is_transactional() || !it.is_empty());
+        }
         self.may_be_compacted |= self.next < offsets.start;
         self.add_unfilled(offsets.start.min(self.next), parts);
         self.next = offsets.end.min(end);
@@ -209,6 +211,11 @@ impl Fill {
         self.next = offset.min(self.hole.offsets.end);
     }
 
+    /// Whether the offsets that no replica has stay a hole, also if their loss is accepted.
+    pub fn is_loss_suspended(&self) -> bool {
+        self.markers.is_none()
+    }
+
     /// Whether any batch has been accepted.
     pub fn has_batches(&self) -> bool {
         0 < self.size
@@ -224,7 +231,8 @@ impl Fill {
         let mut parts = Vec::new();
         self.add_unfilled(self.hole.offsets.end, &mut parts);
         let is_exact = self.size == self.hole.size() && !self.is_partial;
-        if is_exact || self.accepts_loss || self.hole.offsets.is_empty() {
+        let takes_any = self.accepts_loss && (self.has_batches() || !self.is_loss_suspended());
+        if is_exact || takes_any || self.hole.offsets.is_empty() {
             Ok(parts)
         } else if self.is_partial && (self.may_be_compacted || !self.has_batches()) {
             Err(Unusable::Absent)
@@ -258,7 +266,7 @@ impl Fill {
         let deleted_end = self
             .log_start
             .clamp(self.filled_to, end.max(self.filled_to));
-        let kept_end = match self.accepts_loss {
+        let kept_end = match self.accepts_loss && !self.is_loss_suspended() {
             true => self.covered.min(end).max(deleted_end),
             false => end.max(deleted_end),
         };
@@ -268,7 +276,7 @@ impl Fill {
             parts.push(FillPart::Hole(deleted_end..kept_end));
         }
         let mut rest = kept_end..end;
-        for (offset, marker) in &self.markers {
+        for (offset, marker) in self.markers.iter().flatten() {
             if rest.contains(offset) {
                 self.add_fillers(rest.start..*offset, parts);
                 parts.push(FillPart::Batches(self.with_least_epoch(marker)));

@@ -14,7 +14,9 @@
 
 mod aborts;
 mod audit;
+mod crossings;
 mod fill;
+mod loss;
 mod replacement;
 mod verification;
 
@@ -24,7 +26,9 @@ use std::ops::Range;
 use ottla_machine::{Dir, Emit, Fault, File, Name, Offset};
 
 pub use audit::Audit;
+pub use crossings::{CrossingScan, OpenTransaction, ScanProgress};
 pub use fill::{Fill, FillPart, Unusable};
+pub use loss::{Ending, LossPlan, UnknownOutcome};
 pub use replacement::Patched;
 pub use verification::{Verification, Verified};
 
@@ -74,6 +78,8 @@ pub(crate) struct ScrubState {
     distrusts_epochs: bool,
     /// The last sealed segment that was verified in order, and the transactions open at its end.
     in_order: Option<Box<(SegmentFile, SeenTransactions)>>,
+    /// The transactions for which the last plan of a loss has needed the operator.
+    unknown_outcomes: Vec<UnknownOutcome>,
 }
 
 impl Log {
@@ -218,7 +224,11 @@ impl Log {
         self.writer.roll_wanted |= is_active && !segment.corrupt.is_empty();
         let is_known = |it: &CorruptRange| known.iter().any(|old| old.offsets == it.offsets);
         let is_new = |it: &&CorruptRange| self.start < it.offsets.end && !is_known(it);
-        let found = segment.corrupt.iter().filter(is_new).cloned().collect();
+        let found = Vec::from_iter(segment.corrupt.iter().filter(is_new).cloned());
+        if !found.is_empty() {
+            // The operator's statements were about other holes.
+            self.scrub.unknown_outcomes.clear();
+        }
         // A repair in progress may have overwritten a hole.
         let remains =
             |old: &&CorruptRange| segment.corrupt.iter().any(|it| it.offsets == old.offsets);

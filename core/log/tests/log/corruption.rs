@@ -313,7 +313,7 @@ impl Case {
             let bytes = world.disk.bytes(&path(file.base.0, "log"));
             let bytes = bytes.unwrap_or_default();
             let bytes = bytes.get(hole.bytes.start as usize..hole.bytes.end as usize);
-            let fill = world.log.begin_fill(hole, false);
+            let fill = world.log.begin_fill(hole, None);
             if let Some(restored) = bytes.and_then(|it| fill.restore(it)) {
                 let is_original = self.batches.iter().any(|it| it.bytes == restored);
                 assert!(is_original || self.has_plausible_epoch(), "{hole:?}");

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_log::{Fill, FillPart, LogConfig, Patched, Unusable, filler};
+use ottla_log::{Fill, FillPart, LogConfig, LossPlan, Patched, Unusable, filler};
 use ottla_machine::{LeaderEpoch, Offset, ProducerId};
 use ottla_testdisk::Disk;
 
@@ -37,7 +37,8 @@ fn empty_batch(offsets: Range<i64>, epoch: i32) -> Bytes {
 impl World {
     pub fn begin_first_fill(&self, accepts_loss: bool) -> Fill {
         let (_, hole) = self.log.corrupt_ranges().next().expect("a hole");
-        self.log.begin_fill(hole, accepts_loss)
+        let loss = accepts_loss.then(LossPlan::default);
+        self.log.begin_fill(hole, loss.as_ref())
     }
 
     /// Fills the first hole, which must be the only one of its segment, from one response.
@@ -51,7 +52,11 @@ impl World {
 
     /// Replaces that hole in a copy of its segment.
     fn patch(&mut self, parts: Vec<FillPart>) {
-        let (file, hole) = self.log.corrupt_ranges().next().expect("a hole");
+        self.patch_hole(0, parts);
+    }
+
+    pub fn patch_hole(&mut self, index: usize, parts: Vec<FillPart>) {
+        let (file, hole) = self.log.corrupt_ranges().nth(index).expect("a hole");
         let old = self.disk.bytes(&path(file.base.0, "log"));
         let old = old.unwrap_or_default();
         let mut copy = old[..hole.bytes.start as usize].to_vec();
@@ -381,7 +386,7 @@ fn adjacent_holes_share_a_guessed_epoch() {
     let accepted = fill.accept(&response(&batches[3..]));
     assert_eq!(accepted, Ok(parts(&batches[3..4])));
     let (_, second) = world.log.corrupt_ranges().nth(1).expect("two holes");
-    let mut given_up = world.log.begin_fill(second, true);
+    let mut given_up = world.log.begin_fill(second, Some(&LossPlan::default()));
     given_up.follow_epoch(fill.last_epoch());
     let filler = FillPart::Batches(empty_batch(8..10, 1));
     assert_eq!(given_up.finish(), Ok(vec![filler]));
@@ -418,9 +423,7 @@ fn abort_marker_that_is_given_up_is_restored() {
         }
         world.scrub();
         assert_eq!(world.log.has_unreplayed_holes(), is_skipped);
-        let mut fill = world.begin_first_fill(true);
-        fill.skip_to(Offset(4));
-        world.patch(fill.finish().expect("the loss is accepted"));
+        assert!(world.give_up_hole());
         // Only the batches are left to tell the outcome.
         world.stop();
         checkpoints = Checkpoints::of(&world);

@@ -18,6 +18,7 @@ mod gaps;
 mod golden;
 mod holes;
 mod large_files;
+mod lost_markers;
 mod memory;
 mod orphans;
 mod reading;

@@ -3,6 +3,7 @@
 //!
 //! | stage | event | next |
 //! |---|---|---|
+//! | Scanning, before a loss | the transactions that cross the holes are known | Searching |
 //! | Searching | a response, or a finished write | Searching, in this hole or the next |
 //! | Searching | no replica has any batch of a readable hole | Restoring, then Searching |
 //! | Searching | the segment has no more holes | Swapping if any has changed, or else the next segment |
@@ -14,9 +15,12 @@
 //! therefore never replace themselves with each other.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 
 use ottla_log::limits::REPAIR_BYTES;
-use ottla_log::{Audit, CorruptRange, FillPart, Log, Unusable};
+use ottla_log::{
+    Audit, CorruptRange, CrossingScan, FillPart, Log, LossPlan, ScanProgress, Unusable,
+};
 use ottla_machine::{DiskOp, DiskOutput, Fault, LeaderEpoch, NodeId, Offset};
 use ottla_protocol::ErrorCode;
 use ottla_replica::integrity::{AttemptReport, Integrity, Remainder};
@@ -39,6 +43,7 @@ pub(super) enum AttemptEnd {
 
 #[derive(Clone, Debug)]
 enum AttemptStage {
+    Scanning(Box<CrossingScan>),
     /// The first of [`Attempt::holes`] has no search yet.
     BetweenHoles,
     Searching(Box<Search>),
@@ -80,10 +85,12 @@ pub(super) struct Attempt {
     /// Whether a local obstacle has kept it from trying some hole.
     is_incomplete: bool,
     pub has_replaced_segment: bool,
-    /// The base offset from which segments have not been tried.
-    next_base: Offset,
+    /// The base offsets of the segments that have not been tried.
+    untried: Range<Offset>,
     /// The leader epoch with which the earlier holes end. The log learns it only in a replay.
     filled_epoch: LeaderEpoch,
+    /// How an accepted loss is given up, once the scan has ended.
+    loss: Option<LossPlan>,
     copy: Option<SegmentCopy>,
     /// The segment's holes that have not been started.
     holes: VecDeque<CorruptRange>,
@@ -104,8 +111,9 @@ impl Attempt {
             has_unused_batches: false,
             is_incomplete: false,
             has_replaced_segment: false,
-            next_base: Offset(0),
+            untried: Offset(0)..Offset(i64::MAX),
             filled_epoch: LeaderEpoch::NONE,
+            loss: None,
             copy: None,
             holes: VecDeque::new(),
             stage: AttemptStage::Replacing,
@@ -119,7 +127,8 @@ impl Attempt {
 
     /// Whether a disk operation is in flight.
     pub fn uses_files(&self) -> bool {
-        self.copy.as_ref().is_some_and(SegmentCopy::is_busy)
+        matches!(self.stage, AttemptStage::Scanning(_))
+            || self.copy.as_ref().is_some_and(SegmentCopy::is_busy)
     }
 
     pub fn is_auditing(&self) -> bool {
@@ -153,7 +162,32 @@ impl Attempt {
             }
             (AttemptStage::Swapping, _) => self.skip_segment(cx),
             _ if cx.log.is_replacing() => None,
+            _ if cx.integrity.is_giving_up() && self.loss.is_none() => {
+                self.stage = AttemptStage::Scanning(cx.log.begin_crossing_scan().into());
+                self.scan(cx)
+            }
             _ => self.next_segment(cx),
+        }
+    }
+
+    fn scan(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
+        let AttemptStage::Scanning(scan) = &mut self.stage else {
+            unreachable!("{:?} has no scan", self.stage);
+        };
+        match scan.advance(cx.log, &mut cx.operations.names) {
+            ScanProgress::Pending(op) => {
+                cx.operations.disk(OpKind::Repair(self.dir), op, cx.fx);
+                None
+            }
+            ScanProgress::Done => {
+                self.loss = Some(cx.log.plan_loss(scan, cx.fx));
+                self.stage = AttemptStage::Replacing;
+                self.poll(cx)
+            }
+            ScanProgress::Failed => {
+                self.is_incomplete = true;
+                Some(AttemptEnd::Done)
+            }
         }
     }
 
@@ -165,17 +199,34 @@ impl Attempt {
     fn next_segment(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
         self.discard_copy(true, cx.operations, cx.fx);
         let segments = cx.log.corrupt_ranges().map(|(segment, _)| segment);
-        let mut untried = segments.filter(|it| self.next_base <= it.base);
-        let next = untried.find(|it| {
+        let mut untried = Vec::from_iter(segments.filter(|it| self.untried.contains(&it.base)));
+        let is_backward = self
+            .loss
+            .as_ref()
+            .is_some_and(LossPlan::starts_at_last_hole);
+        if is_backward {
+            untried.reverse();
+        }
+        let next = untried.into_iter().find(|it| {
             self.is_incomplete |= !cx.log.is_settled(it);
             cx.log.is_settled(it)
         });
-        drop(untried);
+        if let Some(loss) = self
+            .loss
+            .as_mut()
+            .filter(|_| is_backward && self.is_incomplete)
+        {
+            // A skipped segment may have been meant to get a marker of an earlier one.
+            loss.suspend();
+        }
         let Some(segment) = next else {
             return self.audit(0, cx);
         };
         self.holes = cx.log.corrupt_ranges_in(&segment).iter().cloned().collect();
-        self.next_base = segment.base.plus(1);
+        match is_backward {
+            true => self.untried.end = segment.base,
+            false => self.untried.start = segment.base.plus(1),
+        }
         self.copy = Some(SegmentCopy::new(segment));
         self.stage = AttemptStage::BetweenHoles;
         self.proceed(cx)
@@ -193,7 +244,7 @@ impl Attempt {
                 AttemptStage::BetweenHoles => match self.holes.pop_front() {
                     Some(hole) => {
                         copy.begin_hole(&hole);
-                        let mut fill = cx.log.begin_fill(&hole, cx.integrity.is_giving_up());
+                        let mut fill = cx.log.begin_fill(&hole, self.loss.as_ref());
                         fill.follow_epoch(self.filled_epoch);
                         let is_committed = hole.offsets.end <= cx.log.high_watermark();
                         let has_history = |it| is_committed && self.eligible.contains(it);
@@ -258,6 +309,11 @@ impl Attempt {
 
     /// Writes the next contents of a hole. Returns whether they have filled it in place.
     fn add(&mut self, search: &Search, parts: Vec<FillPart>) -> bool {
+        if let Some(loss) = &mut self.loss
+            && search.fill.is_loss_suspended()
+        {
+            loss.suspend();
+        }
         let (fill, copy) = (&search.fill, self.copy_mut());
         let is_whole = fill.next_offset().is_none() && copy.overwrite(fill.hole(), &parts);
         if is_whole {
@@ -365,6 +421,10 @@ impl Attempt {
     /// Passes the result of a disk operation to the copy, which must know its open files even if
     /// the attempt is abandoned.
     pub fn complete(&mut self, result: Result<DiskOutput, Fault>) -> Result<(), CopyFailure> {
+        if let AttemptStage::Scanning(scan) = &mut self.stage {
+            scan.on_done(result);
+            return Ok(());
+        }
         self.copy_mut().on_done(result)
     }
 
@@ -374,6 +434,9 @@ impl Attempt {
         step: Result<(), CopyFailure>,
         cx: &mut AttemptContext<'_>,
     ) -> Option<AttemptEnd> {
+        if matches!(self.stage, AttemptStage::Scanning(_)) {
+            return self.scan(cx);
+        }
         let segment = self.copy_mut().segment;
         match step {
             Err(CopyFailure::Fault(Fault::Broken)) => Some(AttemptEnd::DiskFailed),
@@ -386,13 +449,18 @@ impl Attempt {
         }
     }
 
-    /// Closes the files of the copy. If the log is not open, its next opening removes the copy.
+    /// Closes the files of the scan and the copy. If the log is not open, its next opening removes the copy.
     pub fn discard_copy(
         &mut self,
         is_open: bool,
         operations: &mut Operations,
         fx: &mut ShardEffects,
     ) {
+        if let AttemptStage::Scanning(scan) = &self.stage
+            && let Some(file) = scan.open_file()
+        {
+            operations.disk(OpKind::Close, DiskOp::Close(file), fx);
+        }
         let Some(copy) = self.copy.take() else {
             return;
         };

@@ -1,0 +1,240 @@
+//! Decides which transaction markers replace the lost ones when an operator gives up holes. Without
+//! its marker, a transaction would take the outcome of its producer's next one.
+//!
+//! | the transaction before a hole | evidence | marker |
+//! |---|---|---|
+//! | was aborted | the transaction index lists it | at its old offset |
+//! | is still open | the producer state lists it | none |
+//! | was committed | neither lists it | unless its producer's next marker commits it anyway |
+//! | is unknown | recovery has skipped a hole, so both are incomplete | as the operator states |
+//!
+//! Invariants:
+//! - Same outcome: no offset is given up while any such transaction has an unknown outcome.
+//! - Late markers: a new marker has the last possible offset, so that a follower whose log ends
+//!   inside the hole still receives it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use ottla_machine::{Emit, Level, Offset, ProducerId};
+use ottla_record::{
+    ABORT, BuilderSettings, COMMIT, NO_TIMESTAMP, control_batch, end_transaction_value,
+};
+
+use super::crossings::{Crossing, CrossingScan, Crossings, OpenTransaction, Successor};
+use crate::Log;
+
+/// What became of a transaction within a hole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// It ends with this outcome, in the hole or later.
+    Marker {
+        /// `true` for a commit and `false` for an abort.
+        commit: bool,
+    },
+    /// Its marker is not in the hole.
+    Continues,
+}
+
+/// A transaction that keeps a log from giving up its holes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnknownOutcome {
+    /// Its batches before the hole.
+    pub transaction: OpenTransaction,
+    /// Whether the holes have no offset left for the marker that it would need.
+    pub is_rejected: bool,
+    /// The operator's statement.
+    pub(super) stated: Option<Ending>,
+}
+
+/// The markers with which a log can give up its holes. The default is for a log without
+/// transactions.
+#[derive(Clone, Debug, Default)]
+pub struct LossPlan {
+    markers: BTreeMap<Offset, Bytes>,
+    is_suspended: bool,
+    starts_at_last_hole: bool,
+}
+
+impl LossPlan {
+    /// Whether the last segment must be repaired first. A marker may move to a later segment, whose
+    /// snapshot lists its transaction as ended. After an interruption, only a scan from an earlier
+    /// hole finds that transaction again.
+    pub fn starts_at_last_hole(&self) -> bool {
+        self.starts_at_last_hole
+    }
+
+    /// Lets later fills give up nothing, because the transactions have to be found again.
+    pub fn suspend(&mut self) {
+        self.is_suspended = true;
+    }
+
+    /// The markers among these offsets, or `None` if they must not be given up.
+    pub(super) fn markers_in(&self, offsets: &Range<Offset>) -> Option<Vec<(Offset, Bytes)>> {
+        let markers = self
+            .markers
+            .range(offsets.start..offsets.end.max(offsets.start));
+        let markers = markers.map(|(offset, batch)| (*offset, batch.clone()));
+        (!self.is_suspended).then(|| markers.collect())
+    }
+}
+
+impl Log {
+    /// The transactions whose outcomes the last plan lacked, and the operator has not stated since.
+    pub fn unknown_outcomes(&self) -> impl Iterator<Item = &UnknownOutcome> {
+        let unknown = self.scrub.unknown_outcomes.iter();
+        unknown.filter(|it| {
+            it.stated.is_none() && self.next_hole(it.transaction.last.plus(1)).is_some()
+        })
+    }
+
+    /// Records an operator's statement about such a transaction, which starts at `first`. A statement
+    /// about any other transaction has no effect.
+    pub fn state_outcome(&mut self, first: Offset, ending: Ending) {
+        let mut unknown = self.scrub.unknown_outcomes.iter_mut();
+        if let Some(it) = unknown.find(|it| it.transaction.first == first) {
+            it.stated = Some(ending);
+        }
+    }
+
+    /// Plans the loss of all holes, from a scan that is done.
+    pub fn plan_loss(&mut self, scan: &CrossingScan, fx: &mut impl Emit) -> LossPlan {
+        let mut markers = self.indexed_abort_markers();
+        let earlier = std::mem::take(&mut self.scrub.unknown_outcomes);
+        let mut crossings = Vec::from_iter(scan.found.all());
+        // The transaction with the fewest offsets to choose from goes first.
+        crossings.sort_by_key(|it| Reverse(it.transaction.last));
+        for crossing in crossings {
+            let transaction = crossing.transaction;
+            let earlier = earlier.iter().find(|it| it.transaction == transaction);
+            let stated = earlier.and_then(|it| it.stated);
+            let known = self.known_ending(&crossing, &scan.found);
+            let mut place =
+                |ending| self.place_marker(&crossing, ending, &scan.found, &mut markers);
+            if known.is_some_and(&mut place) {
+                continue;
+            }
+            // A statement never overrules the evidence for an outcome.
+            let usable = stated.filter(|it| known.is_none() || *it == Ending::Continues);
+            let stated_and_placed = usable.filter(|it| place(*it));
+            self.scrub.unknown_outcomes.push(UnknownOutcome {
+                transaction,
+                is_rejected: stated_and_placed.is_none() && known.or(stated).is_some(),
+                stated: stated_and_placed,
+            });
+        }
+        self.scrub.unknown_outcomes.reverse();
+        let unknown = self.unknown_outcomes().next().copied();
+        if let Some(UnknownOutcome { transaction, .. }) = unknown {
+            let text = format!(
+                "giving up no records: the marker of producer {}'s transaction at offset {} may be \
+                 among them, and its outcome is unknown. See ottla topic repair",
+                transaction.producer_id, transaction.first
+            );
+            self.note(Level::Error, &text, fx);
+        }
+        LossPlan {
+            // A scan starts before every hole that a replay has skipped anyway.
+            starts_at_last_hole: !markers.is_empty() && !self.has_unreplayed_holes(),
+            markers,
+            is_suspended: unknown.is_some(),
+        }
+    }
+
+    fn indexed_abort_markers(&self) -> BTreeMap<Offset, Bytes> {
+        let mut markers = BTreeMap::new();
+        for hole in self.holes() {
+            let aborted = self.aborted.overlapping(hole.start, hole.end);
+            for it in aborted.filter(|it| it.last < hole.end.0) {
+                let (epoch, _) = self.producers.epochs_of(ProducerId(it.producer_id));
+                let batch = self.restored_marker(Offset(it.last), (it.producer_id, epoch), ABORT);
+                markers.insert(Offset(it.last), batch);
+            }
+        }
+        markers
+    }
+
+    /// The evidence about a transaction. One that the index lists needs no further marker.
+    fn known_ending(&self, crossing: &Crossing, found: &Crossings) -> Option<Ending> {
+        let OpenTransaction {
+            producer_id, last, ..
+        } = crossing.transaction;
+        let mut aborted = self.aborted.overlapping(last, last.plus(1));
+        let aborted = aborted.find(|it| it.producer_id == producer_id);
+        if aborted.is_some_and(|it| self.hole_at(Offset(it.last)).is_some()) {
+            // No replay has seen that marker, so the entry is older than the hole.
+            return Some(Ending::Continues);
+        }
+        if self.has_unreplayed_holes() {
+            // The replay has joined this transaction with its producer's next one.
+            return None;
+        }
+        let is_open = (found.unfinished.get(&producer_id)).is_some_and(|first| *first <= last);
+        Some(match aborted.is_some() || is_open {
+            true => Ending::Continues,
+            false => Ending::Marker { commit: true },
+        })
+    }
+
+    /// Adds the marker that a transaction needs, if any. Returns `false` if no offset is free.
+    fn place_marker(
+        &self,
+        crossing: &Crossing,
+        ending: Ending,
+        found: &Crossings,
+        markers: &mut BTreeMap<Offset, Bytes>,
+    ) -> bool {
+        let Ending::Marker { commit } = ending else {
+            return true;
+        };
+        let OpenTransaction {
+            producer_id, last, ..
+        } = crossing.transaction;
+        // The marker must precede the producer's next transaction that is not committed.
+        let aborted = self.aborted.overlapping(last, crossing.until.plus(1));
+        let aborted = aborted.filter(|it| it.producer_id == producer_id);
+        let unfinished = found.unfinished.get(&producer_id).copied();
+        let firsts = aborted.map(|it| Offset(it.first)).chain(unfinished);
+        let next = firsts
+            .filter(|it| last < *it && *it <= crossing.until)
+            .min();
+        let ends_alike = match crossing.successor {
+            Successor::Marker { commit: later } => later == commit,
+            // A complete index shows that those records were committed too.
+            Successor::Records => !self.has_unreplayed_holes(),
+            Successor::Unrelated => false,
+        };
+        if ends_alike && next.is_none() {
+            return true;
+        }
+        let start = last.plus(1).max(self.covered());
+        let end = next.unwrap_or(crossing.until);
+        let holes = found.holes.iter().rev();
+        let offsets = holes.flat_map(|it| (it.start.max(start).0..it.end.min(end).0).rev());
+        let Some(offset) = offsets.map(Offset).find(|it| !markers.contains_key(it)) else {
+            return false;
+        };
+        let producer = (producer_id, crossing.transaction.producer_epoch);
+        let kind = if commit { COMMIT } else { ABORT };
+        markers.insert(offset, self.restored_marker(offset, producer, kind));
+        true
+    }
+
+    /// The missing timestamp tells it from an original marker.
+    fn restored_marker(&self, offset: Offset, producer: (i64, i16), kind: i16) -> Bytes {
+        let (producer_id, producer_epoch) = producer;
+        let (_, coordinator_epoch) = self.producers.epochs_of(ProducerId(producer_id));
+        let settings = BuilderSettings {
+            base_offset: offset.0,
+            leader_epoch: self.epoch_at(offset).0.max(0),
+            producer_id,
+            producer_epoch,
+            transactional: true,
+            ..BuilderSettings::default()
+        };
+        let value = end_transaction_value(coordinator_epoch);
+        control_batch(settings, NO_TIMESTAMP, &[(kind, &value)])
+    }
+}

@@ -1,0 +1,199 @@
+//! Giving up a hole never changes the outcome of a transaction whose marker it may contain.
+
+use ottla_log::{Ending, LogConfig, LossPlan, ScanProgress};
+use ottla_machine::{Names, Offset};
+
+use crate::harness::{World, drop_file, plain};
+use crate::history::{Checkpoints, crashed, named, path, response};
+
+const COMMIT: Ending = Ending::Marker { commit: true };
+const ABORT: Ending = Ending::Marker { commit: false };
+
+impl World {
+    fn plan_loss(&mut self) -> Option<LossPlan> {
+        let mut names = Names::new(3);
+        let mut scan = self.log.begin_crossing_scan();
+        loop {
+            match scan.advance(&mut self.log, &mut names) {
+                ScanProgress::Pending(op) => scan.on_done(self.disk.perform(op)),
+                ScanProgress::Done => return Some(self.log.plan_loss(&scan, &mut self.fx)),
+                ScanProgress::Failed => return None,
+            }
+        }
+    }
+
+    /// Plans the loss, and tries one hole. Returns whether the log has given it up.
+    pub fn give_up_hole(&mut self) -> bool {
+        let plan = self.plan_loss().expect("all corruption is known");
+        let index = match plan.starts_at_last_hole() {
+            true => self.holes().len() - 1,
+            false => 0,
+        };
+        let (_, hole) = self.log.corrupt_ranges().nth(index).expect("a hole");
+        let parts = self.log.begin_fill(hole, Some(&plan)).finish();
+        parts.map(|it| self.patch_hole(index, it)).is_ok()
+    }
+
+    fn unknown(&self) -> Vec<(i64, bool)> {
+        let unknown = self.log.unknown_outcomes();
+        Vec::from_iter(unknown.map(|it| (it.transaction.first.0, it.is_rejected)))
+    }
+}
+
+/// Each word is a batch: `a` and `b` are the records of two producers, `A+` and `A-` commit and
+/// abort, and `.` has no producer. A `|` rolls the log.
+fn written(script: &str) -> World {
+    let mut world = World::new(LogConfig::default());
+    let mut sequences = [0, 0];
+    for word in script.split(' ').chain([".", "|", "."]) {
+        let producer = usize::from(word.starts_with(['b', 'B']));
+        match word {
+            "|" => world.log.request_roll(),
+            "." => _ = world.append(plain(1, 40, 999_000), 0).expect("appended"),
+            "a" | "b" => {
+                world.append_transactional(producer as i64, sequences[producer], 0);
+                sequences[producer] += 1;
+            }
+            _ => world.append_marker(producer as i64, word.ends_with('+'), 0),
+        }
+        world.run();
+    }
+    world
+}
+
+/// Corrupts these offsets. Either recovery skips the hole, or the scrubber finds it.
+fn with_hole(script: &str, offsets: &[usize], is_skipped: bool) -> World {
+    let (mut disk, batches, mut checkpoints) = crashed(written(script));
+    for offset in offsets {
+        batches[*offset].corrupt(&mut disk);
+    }
+    if is_skipped {
+        checkpoints.recovery_point = Offset(0);
+        for base in named(&disk, "txnindex") {
+            drop_file(&mut disk, &path(base, "txnindex"));
+        }
+    }
+    let mut world = checkpoints.open(disk, 2);
+    world.scrub();
+    assert_eq!(world.log.has_unreplayed_holes(), is_skipped);
+    world
+}
+
+/// Opens the log again with nothing but its batches.
+fn replayed(mut world: World) -> World {
+    world.stop();
+    let mut checkpoints = Checkpoints::of(&world);
+    (checkpoints.is_clean, checkpoints.recovery_point) = (false, Offset(0));
+    let mut disk = world.disk.killed();
+    for suffix in ["txnindex", "snapshot"] {
+        for base in named(&disk, suffix) {
+            drop_file(&mut disk, &path(base, suffix));
+        }
+    }
+    checkpoints.open(disk, 2)
+}
+
+/// The state of each record of the script outside the hole: whether it is aborted, or else open.
+fn outcomes(world: &World, script: &str, hole: &[usize]) -> Vec<(usize, bool, bool)> {
+    let batches = script.split(' ').filter(|it| *it != "|").enumerate();
+    let records = batches.filter(|(offset, it)| ["a", "b"].contains(it) && !hole.contains(offset));
+    let outcome = |(offset, word): (usize, &str)| {
+        let (producer, at) = (i64::from(word == "b"), Offset(offset as i64));
+        let aborted = world.log.aborted(at, at.plus(1));
+        let mut entries = world.log.producer_entries();
+        let first = entries
+            .find(|it| it.id == producer)
+            .and_then(|it| it.transaction);
+        let is_aborted = aborted.iter().any(|(id, _)| *id == producer);
+        (offset, is_aborted, first.is_some_and(|it| it <= at.0))
+    };
+    records.map(outcome).collect()
+}
+
+#[test]
+fn every_hole_keeps_every_outcome() {
+    for script in [
+        "a a A+ a A- a A+ a",
+        "a b A+ B+ a b A- B+ A- b B-",
+        "a b | . A+ B- | b a B+ A-",
+        "b a A- a B+ A+ A- b",
+        "b a A+ | B+ a b | A- B-",
+    ] {
+        let count = script.split(' ').filter(|it| *it != "|").count();
+        for (start, len) in (0..count).flat_map(|start| (1..5).map(move |len| (start, len))) {
+            let hole = Vec::from_iter(start..count.min(start + len));
+            let expected = outcomes(&written(script), script, &hole);
+            let mut world = with_hole(script, &hole, false);
+            while !world.holes().is_empty() {
+                assert!(world.give_up_hole(), "{script} {hole:?}");
+            }
+            assert_eq!(
+                outcomes(&world, script, &hole),
+                expected,
+                "{script} {hole:?}"
+            );
+            let found = outcomes(&replayed(world), script, &hole);
+            assert_eq!(found, expected, "{script} {hole:?}");
+        }
+    }
+}
+
+#[test]
+fn outcome_that_no_index_has_needs_the_operator() {
+    for (script, ending) in [(". a A- a A+", ABORT), (". a A+ a A-", COMMIT)] {
+        let mut world = with_hole(script, &[2], true);
+        world.log.state_outcome(Offset(0), ending);
+        assert!(!world.give_up_hole());
+        assert_eq!(
+            (world.holes(), world.unknown()),
+            (vec![(2, 3)], vec![(1, false)])
+        );
+        world.log.state_outcome(Offset(1), ending);
+        assert!(world.give_up_hole());
+        assert_eq!(world.unknown(), []);
+        let expected = outcomes(&written(script), script, &[]);
+        assert_eq!(outcomes(&replayed(world), script, &[]), expected);
+    }
+}
+
+#[test]
+fn outcome_whose_marker_does_not_fit_is_rejected() {
+    let script = "a b B- a A+ b B+";
+    let mut world = with_hole(script, &[2], true);
+    assert!(!world.give_up_hole());
+    assert_eq!(world.unknown(), [(0, false), (1, false)]);
+    world.log.state_outcome(Offset(0), COMMIT);
+    world.log.state_outcome(Offset(1), ABORT);
+    assert!(!world.give_up_hole());
+    assert_eq!(world.unknown(), [(0, true)]);
+    world.log.state_outcome(Offset(0), Ending::Continues);
+    assert!(world.give_up_hole());
+    let expected = outcomes(&written(script), script, &[]);
+    assert_eq!(outcomes(&replayed(world), script, &[]), expected);
+}
+
+#[test]
+fn hole_of_one_data_batch_needs_no_outcome() {
+    assert!(with_hole("a . A-", &[1], true).give_up_hole());
+}
+
+#[test]
+fn unknown_corruption_fails_the_scan() {
+    let mut world = with_hole("a A+ . . a A-", &[1], false);
+    crate::history::edit(&mut world.disk, 0, |it| it[70] ^= 1);
+    assert!(world.plan_loss().is_none());
+    assert!(world.log.has_suspects());
+}
+
+#[test]
+fn transactional_batch_of_another_replica_postpones_the_loss() {
+    let script = ". a A+ a A-";
+    let (_, batches, _) = crashed(written(script));
+    let mut world = with_hole(script, &[1, 2], false);
+    let plan = world.plan_loss().expect("all corruption is known");
+    let (_, hole) = world.log.corrupt_ranges().next().expect("a hole");
+    let mut fill = world.log.begin_fill(hole, Some(&plan));
+    fill.accept(&response(&batches[1..2])).expect("it fits");
+    let rest = ottla_log::FillPart::Hole(Offset(2)..Offset(3));
+    assert_eq!(fill.finish(), Ok(vec![rest]));
+}
