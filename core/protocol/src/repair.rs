@@ -48,3 +48,16 @@ impl CorruptionState {
         self as i8
     }
 }
+
+/// The state of a replica's repair.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RepairStatus {
+    /// Its attempts to fill the holes have failed. It keeps trying.
+    pub has_failed: bool,
+    /// It is elected, and does not lead until replicas that may have more records respond.
+    pub awaits_replicas: bool,
+    /// It may have lost records at its end, which no other replica has confirmed or supplied yet.
+    pub has_unconfirmed_end: bool,
+    /// It has received AcceptLoss, and has not finished yet.
+    pub accepts_loss: bool,
+}

@@ -10,6 +10,7 @@
 //! - A watch fires at most once. The next `Read` with the same key rearms it.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,9 +18,11 @@ use ottla_coordinator as group;
 use ottla_coordinator::{share, transaction};
 pub use ottla_log::{
     BatchRange, EndTransaction, Extracted, ExtractedRecord, ProducerEntry, RangeRead, Selection,
+    UnknownOutcome,
 };
 use ottla_machine::{Dir, LeaderEpoch, NodeId, Offset, Parts, ProducerId, Rng, Ticket, Time};
 use ottla_metadata::Image;
+use ottla_protocol::repair::{CorruptionState, Outcome, RepairStatus};
 use ottla_protocol::{ErrorCode, Uuid};
 use ottla_record::{Header, crc32c, sequence_after};
 pub use ottla_replica::{Follower, IsrOutcome};
@@ -293,8 +296,9 @@ pub struct FetcherId {
     pub compares: bool,
 }
 
-/// The last fetched epoch with which a replica requests the end of another replica's log. The
-/// response has it as the diverging epoch and offset. Kafka and earlier releases reject the fetch.
+/// The last epoch of a [`FetchPosition`] that requests only the end of another replica's log. The
+/// owner sends DescribeLogEnds for it, and returns the end as the diverging epoch and offset. The
+/// error is UNSUPPORTED_VERSION if the other node lacks that API.
 pub const LOG_END_PROBE: LeaderEpoch = LeaderEpoch(i32::MAX);
 
 /// One fetch from one leader.
@@ -311,6 +315,13 @@ pub struct FetchRound {
     pub wanted: Vec<FetchPosition>,
     /// Partitions to stop fetching. One that is also in `wanted` has started following again.
     pub forgotten: BTreeSet<PartitionId>,
+}
+
+impl FetchRound {
+    /// Whether it consists of [`LOG_END_PROBE`]s. No round mixes them with fetches.
+    pub fn is_probe(&self) -> bool {
+        (self.wanted.first()).is_some_and(|it| it.last_epoch == LOG_END_PROBE)
+    }
 }
 
 /// The replica ID of a [`RepairFetch`]. Any replica serves it up to its log end offset.
@@ -376,8 +387,7 @@ pub struct Fetched {
     pub log_start: Offset,
     /// The leader's log end offset if the fetch was out of range, otherwise -1.
     pub log_end: Offset,
-    /// After a [`LOG_END_PROBE`], the other log's [`ottla_log::Log::unconfirmed_end`]. It sends
-    /// that as a last stable offset of -1 minus that offset.
+    /// After a [`LOG_END_PROBE`], the other log's [`ottla_log::Log::unconfirmed_end`].
     pub unconfirmed_end: Option<Offset>,
     /// Record batches. The last one may be incomplete.
     pub records: Bytes,
@@ -447,8 +457,7 @@ pub struct WatchKey {
 #[derive(Clone, Copy, Debug)]
 pub enum Query {
     /// ListOffsets. `timestamp` is a time, or -1 latest, -2 earliest, -3 maximum timestamp, -4
-    /// earliest local, -5 latest tiered, -6 earliest pending upload, a `TieredQuery` or a
-    /// `HoleQuery`.
+    /// earliest local, -5 latest tiered, -6 earliest pending upload, or a `TieredQuery`.
     ListOffset {
         /// The client's leader epoch; `NONE` is not checked.
         current_leader_epoch: LeaderEpoch,
@@ -482,14 +491,71 @@ pub enum Query {
         /// The first offset that stays; -1: the high watermark.
         before: i64,
     },
-    /// DeleteRecords with `ACCEPT_LOSS`: gives up the records that no reachable replica has.
+    /// DescribeHoles: the holes, and the state of their repair.
+    Holes,
+    /// AcceptLoss: an operator's statement about one of [`ReplicaHoles::unknown_outcomes`].
+    StateOutcome {
+        /// The transaction's first offset.
+        first: Offset,
+        /// Its outcome.
+        outcome: Outcome,
+    },
+    /// AcceptLoss: gives up the records that no reachable replica has.
     AcceptLoss,
+    /// DescribeLogEnds: the end of the log, for another replica's comparison.
+    LogEnd {
+        /// The other replica's node.
+        by: NodeId,
+        /// Its leader epoch; `NONE` is not checked.
+        current_leader_epoch: LeaderEpoch,
+        /// Its log start offset.
+        log_start: Offset,
+    },
     /// DescribeProducers: recent producers and their open transactions.
     Producers,
     /// The partition's log directory and size.
     Location,
     /// AlterReplicaLogDirs: moves the replica to this log directory, or creates it there later.
     Relocate(Dir),
+}
+
+/// A replica's holes.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaHoles {
+    /// Their offsets, in order.
+    pub holes: Vec<Range<Offset>>,
+    /// The state of their repair.
+    pub status: RepairStatus,
+    /// The transactions that have kept the replica from giving them up.
+    pub unknown_outcomes: Vec<UnknownOutcome>,
+}
+
+/// The facts about a log with which another replica compares its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The log start offset.
+    pub start: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The end of the written records.
+    pub end: Offset,
+    /// The leader epoch of the last one, or `NONE`.
+    pub last_epoch: LeaderEpoch,
+    /// See [`ottla_log::Log::unconfirmed_end`].
+    pub unconfirmed_end: Option<Offset>,
+}
+
+/// A replica that this node has found corrupt or lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CorruptReplica {
+    /// The topic's name.
+    pub topic: Arc<str>,
+    /// The partition's index.
+    pub index: i32,
+    /// The state of its repair.
+    pub state: CorruptionState,
+    /// The first finding.
+    pub reason: String,
 }
 
 /// A message from a shard to its owner.
@@ -505,9 +571,8 @@ pub enum ShardReply {
     Fetch(FetchRound),
     /// Requests a fetch for a repair. At most one is in flight.
     RepairFetch(RepairFetch),
-    /// The corrupt and lost replicas have changed. Each line has the state (`unrepairable`,
-    /// `repairing` or `repaired`), the partition and the reason, separated by spaces.
-    Corruption(String),
+    /// The corrupt and lost replicas have changed.
+    Corruption(Vec<CorruptReplica>),
     /// This node has become leader of a replicated partition, so its followers will fetch soon.
     Elected,
     /// An ISR proposal for the controller.
@@ -569,6 +634,12 @@ pub enum Answer {
         /// The new log start offset.
         low_watermark: Offset,
     },
+    /// The result of `Query::Holes`.
+    Holes(Box<ReplicaHoles>),
+    /// The result of `Query::StateOutcome` and `Query::AcceptLoss`.
+    Accepted,
+    /// The result of `Query::LogEnd`.
+    LogEnd(LogEnd),
     /// The result of `Query::Producers`.
     Producers(Vec<ProducerEntry>),
     /// The result of `Query::Location`.

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ottla_client::admin::{TransactionDescription, TransactionOutcome};
 use ottla_client::{Blocking, TopicPartition};
 use ottla_operations::repair::{
-    Acceptance, Condition, Loss, Offsets, Partition, Replica, ReplicaState, Survey, survey,
+    Acceptance, Condition, Loss, Offsets, Partition, Replica, ReplicaState, Survey,
+    latest_transactions, survey,
 };
 use ottla_operations::selection::Selection;
 use ottla_operations::state_topics;
-use ottla_operations::units::{count, duration, parse_duration};
+use ottla_operations::units::{count, duration, parse_duration, time};
 use serde_json::{Value, json};
 
 use crate::context::Context;
@@ -21,10 +23,17 @@ use crate::output::{Table, joined};
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
+/// The text names at most this many restored markers of a partition. JSON has all of them.
+const SHOWN_MARKERS: usize = 10;
+
+/// The latest transaction of each producer that the output names.
+type Producers = BTreeMap<i64, TransactionDescription>;
+
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   ottla topic repair
   ottla topic repair orders -p 3 --accept-loss
+  ottla topic repair orders payments --accept-loss --outcome orders-3@1200=commit
 
 A hole is a range of offsets that is corrupt or missing in a replica. The brokers fill holes from
 other replicas by themselves. A hole in an old segment is listed once a read, the scrubber or
@@ -32,8 +41,8 @@ recovery has met it.
 
 Without --accept-loss, nothing is changed. The exit code is 1 if a partition needs an operator.")]
 pub(crate) struct Repair {
-    /// The topic [default: all, including the internal ones]
-    topic: Option<String>,
+    /// The topics [default: all, including the internal ones]
+    topic: Vec<String>,
     /// Only these partitions
     #[arg(
         short,
@@ -46,6 +55,11 @@ pub(crate) struct Repair {
     /// Permanently give up the records that no reachable replica has, and keep all others
     #[arg(long, requires = "topic")]
     accept_loss: bool,
+    /// The outcome of a transaction that the command has named: commit, abort, or continue if it did
+    /// not end within the lost records
+    #[arg(long, value_name = "PARTITION@OFFSET=OUTCOME", value_parser = parse_outcome)]
+    #[arg(requires = "accept_loss")]
+    outcome: Vec<((TopicPartition, i64), TransactionOutcome)>,
     /// How long to wait until the replicas have given them up
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     #[arg(requires = "accept_loss")]
@@ -55,27 +69,58 @@ pub(crate) struct Repair {
     yes: bool,
 }
 
+fn parse_outcome(text: &str) -> Result<((TopicPartition, i64), TransactionOutcome), String> {
+    let parse = || {
+        let (transaction, outcome) = text.split_once('=')?;
+        let (partition, offset) = transaction.split_once('@')?;
+        let (topic, index) = partition.rsplit_once('-')?;
+        let outcome = match outcome {
+            "commit" => TransactionOutcome::Commit,
+            "abort" => TransactionOutcome::Abort,
+            "continue" => TransactionOutcome::Continue,
+            _ => return None,
+        };
+        let id = TopicPartition::new(topic, index.parse().ok()?);
+        Some(((id, offset.parse().ok()?), outcome))
+    };
+    parse().ok_or_else(|| "expected a value like orders-3@1200=commit, =abort or =continue".into())
+}
+
 pub(crate) fn run(arguments: Repair, cx: &Context) -> Result {
-    let selection = (arguments.topic.as_ref()).map(|it| Selection::new(it, arguments.partition));
+    let select = |topic: &String| Selection::new(topic, arguments.partition.clone());
+    let selections = Vec::from_iter(arguments.topic.iter().map(select));
+    let mut stated = BTreeMap::new();
+    for ((id, offset), outcome) in arguments.outcome {
+        let invalid = |why| Err(Error::usage(format!("--outcome {id}@{offset} {why}")));
+        if !selections.iter().any(|it| it.contains(&id)) {
+            return invalid("names a partition that is not selected");
+        }
+        if *stated.entry((id.clone(), offset)).or_insert(outcome) != outcome {
+            return invalid("has two different outcomes");
+        }
+    }
     if arguments.accept_loss {
         cx.check_writable()?;
     }
-    let mut found = survey(cx.admin()?, selection.as_ref()).wait()?;
+    let mut found = survey(cx.admin()?, &selections).wait()?;
     let (mut outcome, mut losses) = (Ok(()), BTreeMap::new());
     if arguments.accept_loss {
-        let mut acceptance = Acceptance::default();
-        let wait = arguments.wait;
-        outcome = accept(&mut acceptance, &mut found, selection.as_ref(), wait, cx);
+        let mut acceptance = Acceptance::new(stated);
+        outcome = accept(&mut acceptance, &mut found, &selections, arguments.wait, cx);
         // Also after a failure, because a second run would not know of these losses.
         losses = acceptance.losses(cx.admin()?, &found).wait();
     }
+    let unknown = found.values().flat_map(Partition::unknown_outcomes);
+    let restored = losses.values().flat_map(|it| &it.restored);
+    let ids = (unknown.map(|it| it.producer_id)).chain(restored.map(|it| it.producer_id));
+    let producers = latest_transactions(cx.admin()?, ids.collect()).wait();
     for (id, partition) in &found {
-        cx.out.object(&object(id, partition, losses.get(id)))?;
+        (cx.out).object(&object(id, partition, losses.get(id), &producers))?;
     }
     for (id, loss) in &losses {
-        print_loss(id, loss, &found[id], cx)?;
+        print_loss(id, loss, &found[id], &producers, cx)?;
     }
-    print_state(&found, cx)?;
+    print_state(&found, &producers, cx)?;
     outcome?;
     match found.values().any(|it| it.condition().needs_operator()) {
         true => Err(Error::silent()),
@@ -87,7 +132,7 @@ pub(crate) fn run(arguments: Repair, cx: &Context) -> Result {
 fn accept(
     acceptance: &mut Acceptance,
     found: &mut Survey,
-    selection: Option<&Selection>,
+    selections: &[Selection],
     wait: Duration,
     cx: &Context,
 ) -> Result {
@@ -112,12 +157,17 @@ fn accept(
             return Err(unfinished("was interrupted"));
         }
         pause = (pause * 2).min(MAX_PAUSE);
-        *found = survey(admin, selection).wait()?;
+        *found = survey(admin, selections).wait()?;
     }
     Ok(())
 }
 
-fn object(id: &TopicPartition, partition: &Partition, loss: Option<&Loss>) -> Value {
+fn object(
+    id: &TopicPartition,
+    partition: &Partition,
+    loss: Option<&Loss>,
+    producers: &Producers,
+) -> Value {
     let replica = |it: &Replica| {
         json!({
             "broker": it.broker,
@@ -127,6 +177,23 @@ fn object(id: &TopicPartition, partition: &Partition, loss: Option<&Loss>) -> Va
         })
     };
     let loss = loss.cloned().unwrap_or_default();
+    let transactional_id = |producer| producers.get(&producer).map(|it| &it.transactional_id);
+    let restored = loss.restored.iter().map(|it| {
+        json!({
+            "offset": it.offset,
+            "producer_id": it.producer_id,
+            "transactional_id": transactional_id(it.producer_id),
+            "outcome": if it.is_commit { "commit" } else { "abort" },
+        })
+    });
+    let unknown = partition.unknown_outcomes().into_iter().map(|it| {
+        json!({
+            "first_offset": it.first_offset,
+            "producer_id": it.producer_id,
+            "producer_epoch": it.producer_epoch,
+            "transactional_id": transactional_id(it.producer_id),
+        })
+    });
     json!({
         "topic": &*id.topic,
         "partition": id.partition,
@@ -135,16 +202,36 @@ fn object(id: &TopicPartition, partition: &Partition, loss: Option<&Loss>) -> Va
         "replicas": Vec::from_iter(partition.replicas.iter().map(replica)),
         "lost": partition.lost(),
         "given_up": loss.offsets,
+        "restored_markers": Vec::from_iter(restored),
+        "unknown_outcomes": Vec::from_iter(unknown),
         "stopped_waiting": loss.stopped_waiting,
     })
 }
 
-fn print_loss(id: &TopicPartition, loss: &Loss, partition: &Partition, cx: &Context) -> Result {
+fn print_loss(
+    id: &TopicPartition,
+    loss: &Loss,
+    partition: &Partition,
+    producers: &Producers,
+    cx: &Context,
+) -> Result {
     if !loss.offsets.is_empty() {
         let offsets = offsets(&loss.offsets);
         cx.out.line(format!("{id}: gave up {offsets}."))?;
     } else if !loss.stopped_waiting && partition.condition() == Condition::Intact {
         cx.out.line(format!("{id}: repaired without a loss."))?;
+    }
+    for it in loss.restored.iter().take(SHOWN_MARKERS) {
+        let kind = if it.is_commit { "commit" } else { "abort" };
+        let producer = producer(it.producer_id, producers);
+        cx.out.line(format!(
+            "{id}: restored the {kind} marker of {producer} at offset {}.",
+            it.offset
+        ))?;
+    }
+    if SHOWN_MARKERS < loss.restored.len() {
+        let rest = count(loss.restored.len() - SHOWN_MARKERS, "more marker");
+        cx.out.line(format!("{id}: restored {rest}."))?;
     }
     if loss.stopped_waiting {
         cx.out.line(format!(
@@ -160,7 +247,7 @@ fn print_loss(id: &TopicPartition, loss: &Loss, partition: &Partition, cx: &Cont
     Ok(())
 }
 
-fn print_state(found: &Survey, cx: &Context) -> Result {
+fn print_state(found: &Survey, producers: &Producers, cx: &Context) -> Result {
     warn_about_unchecked(found, cx);
     if cx.out.is_json() {
         return Ok(());
@@ -184,7 +271,7 @@ fn print_state(found: &Survey, cx: &Context) -> Result {
     cx.out.table(&Table::of(rows, header, Clone::clone))?;
     for (id, partition) in &shown {
         cx.out.line("")?;
-        for line in advice(id, partition, cx)? {
+        for line in advice(id, partition, producers, cx)? {
             cx.out.line(line)?;
         }
     }
@@ -224,7 +311,7 @@ fn warn_about_unchecked(found: &Survey, cx: &Context) {
     for ((broker, state), (first, error, total)) in unchecked {
         let why = match state {
             ReplicaState::Unsupported => {
-                "it runs Kafka, or Ottla 0.3.0 or earlier, which do not support this command".into()
+                "it runs Kafka, or Ottla 0.4.0 or earlier, which do not support this command".into()
             }
             ReplicaState::Offline => {
                 format!("{first} is offline; check the broker's log and disks")
@@ -239,7 +326,12 @@ fn warn_about_unchecked(found: &Survey, cx: &Context) {
 }
 
 /// What is wrong with a partition, and what to do next.
-fn advice(id: &TopicPartition, partition: &Partition, cx: &Context) -> Result<Vec<String>> {
+fn advice(
+    id: &TopicPartition,
+    partition: &Partition,
+    producers: &Producers,
+    cx: &Context,
+) -> Result<Vec<String>> {
     let (connection, lost) = (cx.connection()?, partition.lost());
     let problem = match partition.condition() {
         Condition::NoLeader => {
@@ -277,8 +369,13 @@ fn advice(id: &TopicPartition, partition: &Partition, cx: &Context) -> Result<Ve
         ));
     }
     lines.extend(state_topics::warning(&id.topic).map(|it| format!("  Note that {it}.")));
+    lines.extend(describe_unknown_outcomes(partition, producers));
+    let unknown = partition.unknown_outcomes().into_iter();
+    let outcomes =
+        Vec::from_iter(unknown.map(|it| format!("--outcome={id}@{}=OUTCOME", it.first_offset)));
     let index = id.partition.to_string();
     let mut words = vec!["topic", "repair", "--partition", &index, "--accept-loss"];
+    words.extend(outcomes.iter().map(String::as_str));
     match id.topic.starts_with('-') {
         true => words.extend(["--", &*id.topic]),
         false => words.insert(2, &id.topic),
@@ -286,6 +383,53 @@ fn advice(id: &TopicPartition, partition: &Partition, cx: &Context) -> Result<Ve
     lines.push("  To give up what no reachable replica has, and keep all other records:".into());
     lines.push(format!("    {}", connection.command(words)));
     Ok(lines)
+}
+
+/// The facts from which an operator can tell the outcomes that the replicas cannot.
+fn describe_unknown_outcomes(partition: &Partition, producers: &Producers) -> Vec<String> {
+    let mut lines = Vec::new();
+    for it in partition.unknown_outcomes() {
+        lines.push(format!(
+            "  The transaction at offset {} may have ended there. It belongs to {} in epoch {}, \
+             and its last record is from {}.",
+            it.first_offset,
+            producer(it.producer_id, producers),
+            it.producer_epoch,
+            time(it.last_timestamp_ms),
+        ));
+        if let Some(latest) = producers.get(&it.producer_id) {
+            let start = (latest.start_time_ms).map(|it| format!(", and started at {}", time(it)));
+            lines.push(format!(
+                "    That producer's latest transaction, which may be a later one, is {} in epoch \
+                 {}{}.",
+                latest.state,
+                latest.producer_epoch,
+                start.unwrap_or_default(),
+            ));
+        }
+        if it.is_rejected {
+            lines.push(
+                "    The lost offsets cannot hold its marker as well, so one of the transactions \
+                 continues after them."
+                    .into(),
+            );
+        }
+    }
+    if !lines.is_empty() {
+        lines.push(
+            "  The replicas give up nothing without an OUTCOME for each: commit, abort, or continue \
+             if it did not end there."
+                .into(),
+        );
+    }
+    lines
+}
+
+fn producer(id: i64, producers: &Producers) -> String {
+    match producers.get(&id) {
+        Some(it) => format!("producer {id} (transactional id {:?})", it.transactional_id),
+        None => format!("producer {id}"),
+    }
 }
 
 fn silent(partition: &Partition) -> Vec<i32> {

@@ -9,12 +9,12 @@ use std::ops::Range;
 use ottla_broker::ReplicaView;
 use ottla_log::Log;
 use ottla_machine::{NodeId, Offset};
-use ottla_protocol::ACCEPT_LOSS;
-use ottla_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
+use ottla_protocol::messages::accept_loss_request::{
+    AcceptLossPartition, AcceptLossTopic, AcceptLossTransaction,
 };
 use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
-use ottla_protocol::messages::{DeleteRecordsRequest, ElectLeadersRequest};
+use ottla_protocol::messages::{AcceptLossRequest, ElectLeadersRequest};
+use ottla_protocol::repair::Outcome;
 
 use super::inquiries::frame;
 use super::{Phase, World};
@@ -171,17 +171,23 @@ impl World {
     }
 
     fn send_acceptance(&mut self, id: NodeId, partition: Partition, topic: String) {
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic {
+        // The observer keeps no outcomes, so the operator asks for no marker that lacks evidence.
+        let log = self.log_of(id, partition);
+        let unknown = log.into_iter().flat_map(|it| it.unknown_outcomes());
+        let transactions = unknown.map(|it| AcceptLossTransaction {
+            first_offset: it.transaction.first.0,
+            outcome: Outcome::Continue.code(),
+        });
+        let request = AcceptLossRequest {
+            topics: vec![AcceptLossTopic {
                 name: topic.into(),
-                partitions: vec![DeleteRecordsPartition {
+                partitions: vec![AcceptLossPartition {
                     partition_index: partition.index,
-                    offset: ACCEPT_LOSS,
+                    transactions: transactions.collect(),
                 }],
             }],
-            timeout_ms: 1_000,
         };
-        self.send_as_operator(id, 0, frame!(DeleteRecords, 2, request));
+        self.send_as_operator(id, 0, frame!(AcceptLoss, 0, request));
     }
 
     /// The replicas with a hole that only an operator can end, with their topics' names.
@@ -211,10 +217,12 @@ impl World {
         let truth = self.observer.partitions.get(&partition)?;
         let assignment = self.observer.assignment(partition)?;
         let is_unreliable = |id: &NodeId| {
-            self.observer.losses[index(*id)].is_some_and(|it| it.of_replica == Some(partition))
-                || self
-                    .log_of(*id, partition)
-                    .is_some_and(|it| it.unconfirmed_end().is_some())
+            let loss = self.observer.losses[index(*id)];
+            let log = self.log_of(*id, partition);
+            // The fault that removes a directory does not record its partition.
+            let has_holes = log.is_some_and(|it| it.holes().next().is_some());
+            loss.is_some_and(|it| it.of_replica == Some(partition) || has_holes)
+                || log.is_some_and(|it| it.unconfirmed_end().is_some())
         };
         let mut eligible = assignment.isr.iter().chain(&assignment.elr);
         if !eligible.all(is_unreliable) {
@@ -232,7 +240,7 @@ impl World {
             return Some(Hopeless::Destroyed);
         }
         let log = self.log_of(id, partition)?;
-        let fill = log.begin_fill(log.hole_at(Offset(hole.start))?, false);
+        let fill = log.begin_fill(log.hole_at(Offset(hole.start))?, None);
         let is_guess = fill.anchor_offset().is_some();
         (is_guess || self.is_compacted(partition)).then_some(Hopeless::Unconfirmed)
     }

@@ -138,6 +138,7 @@ pub fn case(key: ApiKey, version: i16, of_controller: bool) -> Option<Case> {
         of_share_state,
         of_share_partitions,
         of_standby_topics,
+        of_repairs,
     ];
     match (key, of_controller) {
         (ApiKey::Fetch, true) => Some(fetch(version).by_id(false).needs(ClusterAction, Cluster)),
@@ -584,6 +585,51 @@ fn of_standby_topics(key: ApiKey, v: i16) -> Option<Case> {
         AppendStandbyResponse
     );
     Some(case.needs(Write, Cluster).needs(Write, Topic))
+}
+
+fn of_repairs(key: ApiKey, v: i16) -> Option<Case> {
+    Some(match key {
+        ApiKey::DescribeHoles => case!(
+            v,
+            DescribeHolesRequest {
+                topics: vec![describe_holes_request::DescribeHolesTopic {
+                    name: "t".into(),
+                    partitions: vec![Default::default()]
+                }],
+            },
+            DescribeHolesResponse
+        )
+        .needs(Describe, Topic),
+        ApiKey::AcceptLoss => case!(
+            v,
+            AcceptLossRequest {
+                topics: vec![accept_loss_request::AcceptLossTopic {
+                    name: "t".into(),
+                    partitions: vec![Default::default()]
+                }],
+            },
+            AcceptLossResponse
+        )
+        .needs(Delete, Topic),
+        ApiKey::DescribeCorruption => {
+            case!(v, DescribeCorruptionRequest {}, DescribeCorruptionResponse)
+                .needs(DescribeConfigs, Cluster)
+        }
+        ApiKey::DescribeLogEnds => case!(
+            v,
+            DescribeLogEndsRequest {
+                replica_id: -1,
+                topics: vec![describe_log_ends_request::DescribeLogEndsTopic {
+                    topic_id: TOPIC_ID,
+                    partitions: vec![Default::default()]
+                }],
+            },
+            DescribeLogEndsResponse
+        )
+        .by_id(true)
+        .needs(ClusterAction, Cluster),
+        _ => return None,
+    })
 }
 
 fn of_partitions(key: ApiKey, v: i16) -> Option<Case> {

@@ -9,14 +9,15 @@ from typing import Any
 import pytest
 from brokers import Broker, Ottla, wait_until
 from commands import Cli
-from confluent_kafka import Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from launcher import Cluster
 from stores import QUICK
 from wire import Record, batches
 
 pytestmark = pytest.mark.ottla_only
 
-KAFKA_STORAGE_ERROR = 56
+OFFSET_OUT_OF_RANGE, UNSUPPORTED_VERSION, KAFKA_STORAGE_ERROR = 1, 35, 56
+COMMIT_MARKER = b"\x08\0\0\0\x01\x0c"
 LATEST_TIERED = -5
 COUNT = 30
 # A batch has one record of 100 kB, so each segment has ten.
@@ -193,32 +194,106 @@ def test_uploaded_records_of_a_deleted_partition_are_not_given_up(own: Callable[
     assert readable(node, "orders") == without([])
 
 
-def test_transaction_whose_marker_was_given_up_can_be_aborted(single: Broker, tmp_path: Path) -> None:
-    cli = Cli(tmp_path, single.address)
-    cli("topic", "create", "orders")
-    producer = Producer({"bootstrap.servers": single.address, "transactional.id": "billing", "log_level": 0})
+def commit_then_abort(node: Broker) -> None:
+    """Writes a committed transaction at offset 0 of `orders`, and an aborted one at offset 2."""
+    producer = Producer({"bootstrap.servers": node.address, "transactional.id": "billing", "log_level": 0})
     producer.init_transactions(60)
-    producer.begin_transaction()
-    producer.produce("orders", b"in doubt")
-    producer.commit_transaction(60)
-    del producer
-    with single.connect() as raw:
-        wait_until(lambda: raw.list_offset("orders", -1, isolation=1).offset == 2, "the marker")
-        assert raw.produce("orders", [b"later"]).base_offset == 2
-    single.stop()
-    # A snapshot from after the marker would show that the transaction has ended.
-    for snapshot in (single.data / "orders-0").glob("*.snapshot"):
-        snapshot.unlink()
-    flip(single, "orders-0", b"\x08\0\0\0\x01\x0c")
-    single.start()
+    for content, end in ((b"committed", producer.commit_transaction), (b"aborted", producer.abort_transaction)):
+        producer.begin_transaction()
+        producer.produce("orders", content)
+        producer.flush(60)
+        end(60)
+    with node.connect() as raw:
+        wait_until(lambda: raw.list_offset("orders", -1, isolation=1).offset == 4, "the markers")
+        assert raw.produce("orders", [b"later"]).base_offset == 4
 
-    await_report(cli, "orders", lambda it: it["state"] == "lost")
-    assert "gave up offset 1." in cli("topic", "repair", "orders", "--accept-loss")
+
+def committed_after_a_replay(node: Broker) -> list[bytes | None]:
+    """What a `read_committed` consumer gets up to offset 4, once only the batches tell the outcomes."""
+    node.stop()
+    for suffix in ("snapshot", "txnindex"):
+        for file in (node.data / "orders-0").glob(f"*.{suffix}"):
+            file.unlink()
+    node.start()
+    consumer = Consumer({"bootstrap.servers": node.address, "group.id": "audit", "enable.auto.commit": False, "log_level": 0})
+    consumer.assign([TopicPartition("orders", 0, OFFSET_BEGINNING)])
+    values: list[bytes | None] = []
+    while b"later" not in values:
+        message = consumer.poll(60)
+        assert message is not None and message.error() is None
+        values.append(message.value())
+    consumer.close()
+    return values
+
+
+def test_lost_commit_marker_is_restored_from_the_transaction_index(single: Broker, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, single.address)
+    for topic in ("orders", "payments"):
+        cli("topic", "create", topic, "-c", f"segment.bytes={SEGMENT_BYTES}")
+    commit_then_abort(single)
+    with single.connect() as raw:
+        for _ in range(11):
+            assert raw.produce("orders", [b"." * 100_000]).error_code == 0
+    fill(single, "payments")
+    single.stop()
+    flip(single, "orders-0", COMMIT_MARKER)
+    flip(single, "payments-0", b"record 5.")
+    single.start()
+    assert readable(single, "payments") == list(range(5))
     with single.connect() as raw:
         raw.await_topic("orders")
-        assert raw.list_offset("orders", -1, isolation=1).offset == 0
-        cli("transaction", "abort", "--topic", "orders", "--partition", 0, "--start-offset", 0, "--yes")
-        wait_until(lambda: raw.list_offset("orders", -1, isolation=1).offset == 4, "the end of the transaction")
+        assert raw.fetch("orders", 1).error_code == KAFKA_STORAGE_ERROR
+    for topic in ("orders", "payments"):
+        await_report(cli, topic, lambda it: it["state"] == "lost")
+
+    shown = cli("topic", "repair", "orders", "payments", "--accept-loss")
+    assert "orders-0: gave up offset 1." in shown and "payments-0: gave up offset 5." in shown
+    assert "orders-0: restored the commit marker of producer" in shown and '(transactional id "billing") at offset 1.' in shown
+    assert committed_after_a_replay(single) == [b"committed", b"later"]
+
+
+def test_lost_marker_without_evidence_needs_the_outcome(single: Broker, tmp_path: Path) -> None:
+    cli = Cli(tmp_path, single.address)
+    cli("topic", "create", "orders")
+    commit_then_abort(single)
+    single.stop()
+    for snapshot in (single.data / "orders-0").glob("*.snapshot"):
+        snapshot.unlink()
+    flip(single, "orders-0", COMMIT_MARKER)
+    single.start()
+    await_report(cli, "orders", lambda it: it["state"] == "lost")
+
+    accept = ("topic", "repair", "orders", "--accept-loss")
+    shown = cli(*accept, code=1)
+    assert "The transaction at offset 0 may have ended there" in shown and '"billing"' in shown
+    assert "orders-0@0=OUTCOME" in shown and "gave up" not in shown
+    [report] = cli.json(*accept, "--outcome", "orders-0@2=commit", code=1)
+    assert (expand(report["lost"]), [it["first_offset"] for it in report["unknown_outcomes"]]) == ([1], [0])
+    assert "expected a value like" in cli.error(*accept, "--outcome", "orders-0@0=OUTCOME", code=2)
+    assert "not selected" in cli.error(*accept, "--outcome", "other-0@0=commit", code=2)
+    assert "two different" in cli.error(*accept, "--outcome", "orders-0@0=commit", "--outcome", "orders-0@0=abort", code=2)
+
+    [report] = cli.json(*accept, "--outcome", "orders-0@0=commit")
+    assert [(it["offset"], it["transactional_id"], it["outcome"]) for it in report["restored_markers"]] == [(1, "billing", "commit")]
+    assert committed_after_a_replay(single) == [b"committed", b"later"]
+
+
+def test_special_offsets_of_an_old_command_are_rejected(single: Broker, tmp_path: Path) -> None:
+    """Release 0.4.0 lists holes with a negative timestamp, and gives them up with DeleteRecords."""
+    cli = Cli(tmp_path, single.address)
+    cli("topic", "create", "orders", "-c", f"segment.bytes={SEGMENT_BYTES}")
+    fill(single, "orders")
+    single.stop()
+    DAMAGE["deleted segment"][0](single)
+    single.start()
+    await_report(cli, "orders", lambda it: it["state"] == "lost")
+    with single.connect() as raw:
+        raw.await_topic("orders")
+        assert raw.list_offset("orders", -(1 << 63)).error_code == UNSUPPORTED_VERSION
+        topics = [{"name": "orders", "partitions": [{"partition_index": 0, "offset": -1000}]}]
+        assert raw.ask("DeleteRecords", 2, timeout_ms=9000, topics=topics).topics[0].partitions[0].error_code == OFFSET_OUT_OF_RANGE
+    [report] = cli.json("topic", "repair", "orders", code=1)
+    assert (expand(report["lost"]), report["replicas"][0]["state"]) == (list(range(10, 20)), "failed")
 
 
 @pytest.fixture

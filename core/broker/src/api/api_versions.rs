@@ -79,9 +79,10 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
         api_keys: offered_apis(context, of_controller),
         ..ApiVersionsResponse::default()
     };
-    // Other clients have no use for it, and some keep the keys in an array.
+    // Other clients have no use for Ottla's own APIs, and some keep the keys in an array.
     let is_ottla = request.client_software_name == "ottla";
-    (response.api_keys).retain(|api| is_ottla || api.api_key != ApiKey::AppendStandby.code());
+    let is_kafkas = |code| ApiKey::from_i16(code).is_some_and(ApiKey::is_kafkas);
+    (response.api_keys).retain(|api| is_ottla || is_kafkas(api.api_key));
     response.api_keys.sort_by_key(|api| api.api_key);
     if call.version >= 3 {
         let lowest = if call.version == 3 { 1 } else { 0 };

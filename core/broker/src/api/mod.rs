@@ -18,6 +18,7 @@ pub(crate) mod mutation_quota;
 pub(crate) mod partition_calls;
 pub(crate) mod records;
 pub(crate) mod rejections;
+mod repair;
 mod security;
 pub(crate) mod security_requests;
 pub(crate) mod share;
@@ -150,6 +151,10 @@ static TABLE: &[Api] = &[
     share::alter_share_group_offsets::API,
     share::delete_share_group_offsets::API,
     records::append_standby::API,
+    repair::describe_holes::API,
+    repair::accept_loss::API,
+    repair::describe_corruption::API,
+    repair::describe_log_ends::API,
 ];
 
 /// The APIs of the controller listener: the quorum's, those of other nodes, and admin requests.
@@ -275,6 +280,7 @@ fn is_administrative(key: ApiKey) -> bool {
             DeleteGroups,
             DeleteRecords,
             OffsetDelete,
+            ApiKey::AcceptLoss,
             ApiKey::AlterShareGroupOffsets,
             ApiKey::DeleteShareGroupOffsets,
         ]

@@ -243,6 +243,9 @@ impl Session {
             | Answer::Deleted { .. }
             | Answer::Location(_)
             | Answer::Copied(_)
+            | Answer::Holes(_)
+            | Answer::Accepted
+            | Answer::LogEnd(_)
             | Answer::Relocating
             | Answer::DiskSpace { .. }
             | Answer::Batches { .. }

@@ -84,6 +84,7 @@ pub(crate) fn is_node_api(key: ApiKey) -> bool {
     matches!(
         key,
         ApiKey::WriteTxnMarkers
+            | ApiKey::DescribeLogEnds
             | ApiKey::InitializeShareGroupState
             | ApiKey::ReadShareGroupState
             | ApiKey::WriteShareGroupState

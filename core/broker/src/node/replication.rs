@@ -20,24 +20,28 @@ impl Broker {
         let context = &self.front_mut().context;
         let node = context.config.node_id;
         let at = cluster::inter_broker_endpoint(&context.config, &image, round.leader);
-        let fetch = self.peers_mut().fetch_for(round);
+        let (leader, number) = (round.leader, round.number);
         // A fetch without a broker epoch would vouch for this broker's next process too (KIP-903).
-        let Some(epoch) = image.broker(node).map(|broker| broker.epoch) else {
-            let failed = ShardCommand::Fetched(fetch.leader, fetch.number, None);
-            return self.command_shard(now, failed);
+        let by = (image.broker(node)).map(|it| Follower {
+            node,
+            epoch: it.epoch,
+        });
+        let call = if round.is_probe() {
+            Some(PeerCall::LogEnds(round, node))
+        } else {
+            let fetch = self.peers_mut().fetch_for(round);
+            by.map(|by| PeerCall::Replicate(fetch, by))
         };
-        match at {
-            Some(at) => {
-                let incarnation = image.broker(fetch.leader).map_or(-1, |broker| broker.epoch);
-                self.peers_mut().note_leader(fetch.leader, incarnation, &at);
-                let call = PeerCall::Replicate(fetch, Follower { node, epoch });
-                self.peers_mut().send(now, &at, call);
+        match (at, call) {
+            (Some(at), Some(call)) => {
+                let incarnation = image.broker(leader).map_or(-1, |broker| broker.epoch);
+                self.peers_mut().note_leader(leader, incarnation, &at);
+                return self.peers_mut().send(now, &at, call);
             }
-            None => {
-                self.warn_of_missing_listener(now, fetch.leader);
-                self.command_shard(now, ShardCommand::Fetched(fetch.leader, fetch.number, None))
-            }
+            (None, Some(_)) => self.warn_of_missing_listener(now, leader),
+            (_, None) => {}
         }
+        self.command_shard(now, ShardCommand::Fetched(leader, number, None));
     }
 
     /// Sends the fetch of a repair to the other replica, or fails it if that has no address.

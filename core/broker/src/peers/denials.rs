@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use ottla_machine::{Emit, Endpoint, Level};
 use ottla_protocol::messages::{
-    CreateTopicsResponse, DescribeConfigsResponse, IncrementalAlterConfigsResponse,
-    ListOffsetsResponse, ProduceResponse, WriteTxnMarkersResponse,
+    CreateTopicsResponse, DescribeConfigsResponse, DescribeLogEndsResponse,
+    IncrementalAlterConfigsResponse, ListOffsetsResponse, ProduceResponse, WriteTxnMarkersResponse,
 };
 use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 
@@ -60,6 +60,11 @@ fn first_error(key: ApiKey, version: i16, r: &mut Reader<'_>) -> Result<i16, Dec
         ApiKey::DescribeConfigs => {
             let results = DescribeConfigsResponse::decode(r, version)?.results;
             results.first().map(|it| it.error_code)
+        }
+        ApiKey::DescribeLogEnds => {
+            let topics = DescribeLogEndsResponse::decode(r, version)?.topics;
+            let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+            partitions.next().map(|it| it.error_code)
         }
         ApiKey::IncrementalAlterConfigs => {
             let responses = IncrementalAlterConfigsResponse::decode(r, version)?.responses;

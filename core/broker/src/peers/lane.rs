@@ -79,6 +79,7 @@ impl Lane {
             },
             PeerCall::Forwarded(_) | PeerCall::AuthorizerCheck(_) => Lane::Forwarded,
             PeerCall::Replicate(fetch, _) => Lane::Replicas(fetch.fetcher),
+            PeerCall::LogEnds(round, _) => Lane::Replicas(round.fetcher),
             PeerCall::Bounds(_) => Lane::Bounds,
             PeerCall::Repair(_) => Lane::Repairs,
             PeerCall::Called(_, PartitionRequest::WriteMarkers(_)) => Lane::Markers,

@@ -17,6 +17,7 @@ pub(crate) mod describe_cluster;
 pub(crate) mod end_offsets;
 mod lane;
 pub(crate) mod log_bounds;
+mod log_ends;
 pub(crate) mod partition_requests;
 mod probes;
 pub(crate) mod raft;
@@ -93,6 +94,8 @@ pub(crate) enum PeerCall {
     Probe(Probe),
     /// A replica fetch.
     Replicate(ReplicaFetch, Follower),
+    /// The probes of this node's comparisons.
+    LogEnds(FetchRound, NodeId),
     /// Fetches batches that are corrupt on this node.
     Repair(RepairFetch),
     /// Queries the leader's log start and end offsets.
@@ -155,6 +158,7 @@ impl PeerCall {
             PeerCall::Replicate(..) | PeerCall::Repair(_) => ApiKey::Fetch,
             PeerCall::Cluster(_) | PeerCall::Standing(_) => ApiKey::DescribeCluster,
             PeerCall::Clock(_) => ApiKey::ApiVersions,
+            PeerCall::LogEnds(..) => ApiKey::DescribeLogEnds,
             PeerCall::Bounds(_) | PeerCall::EndOffsets(_) => ApiKey::ListOffsets,
             PeerCall::Probe(_) => ApiKey::DescribeConfigs,
         }
@@ -168,6 +172,7 @@ impl PeerCall {
             PeerCall::AuthorizerCheck(_) => authorizer_check::VERSIONS,
             PeerCall::Called(_, request) => request.versions(),
             PeerCall::Replicate(..) => replicas::VERSIONS,
+            PeerCall::LogEnds(..) => log_ends::VERSIONS,
             PeerCall::Clock(_) => clock::VERSIONS,
             PeerCall::Repair(_) => repair_fetch::VERSIONS,
             PeerCall::Cluster(_) => describe_cluster::VERSIONS,
@@ -200,7 +205,7 @@ impl PeerCall {
             | PeerCall::Repair(_)
             | PeerCall::Bounds(_)
             | PeerCall::EndOffsets(_) => limits::CONTROLLER_TIMEOUT_MS,
-            PeerCall::Replicate(..) => {
+            PeerCall::Replicate(..) | PeerCall::LogEnds(..) => {
                 limits::FORWARDED_TIMEOUT_MS + i64::from(fetches.wait_max_ms)
             }
         }
@@ -230,6 +235,7 @@ impl OutboundRequest for PeerEnvelope {
             PeerCall::Replicate(fetch, by) => {
                 replicas::write_request(fetch, *by, &self.fetches, w, version)
             }
+            PeerCall::LogEnds(round, by) => log_ends::write_request(round, *by, w, version),
             PeerCall::Clock(_) => clock::write_request(w, version),
             PeerCall::Repair(fetch) => {
                 repair_fetch::write_request(fetch, &self.fetches, w, version)
@@ -506,6 +512,9 @@ impl Peers {
                 });
                 PeerResult::Replicated(fetch.leader, fetch.number, read)
             }
+            (PeerCall::LogEnds(it, _), result) => {
+                PeerResult::Replicated(it.leader, it.number, log_ends::read_result(&it, result))
+            }
             (PeerCall::Repair(_), result) => {
                 PeerResult::Repair(repair_fetch::read_result(result.ok()))
             }
@@ -564,7 +573,7 @@ impl Peers {
         }
         let (first, last) = call.versions().into_inner();
         let why = match (offered, &call.what) {
-            (_, PeerCall::Probe(_)) => return,
+            (_, PeerCall::Probe(_) | PeerCall::LogEnds(..)) => return,
             (None, _) => "it does not serve that API. Check that the address is that of the right \
                  listener, and that the node runs Ottla or Apache Kafka 3.9 or later"
                 .to_owned(),

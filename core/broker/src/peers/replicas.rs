@@ -119,8 +119,7 @@ pub(super) fn read_response(
                 high_watermark: Offset(part.high_watermark),
                 log_start: Offset(part.log_start_offset),
                 log_end: Offset(-1),
-                unconfirmed_end: (part.last_stable_offset < 0)
-                    .then(|| Offset(-1 - part.last_stable_offset)),
+                unconfirmed_end: None,
                 records: match part.records {
                     Some(Records::Bytes(bytes)) => body.slice_ref(bytes),
                     _ => Bytes::new(),

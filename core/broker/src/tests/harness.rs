@@ -664,9 +664,9 @@ impl Harness {
                 future: Some((DIRS[1].0, 7)),
             }),
             Query::Relocate(_) => Answer::Relocating,
-            Query::AcceptLoss => Answer::Deleted {
-                low_watermark: Offset(0),
-            },
+            Query::AcceptLoss | Query::StateOutcome { .. } => Answer::Accepted,
+            Query::Holes => Answer::Holes(Box::default()),
+            Query::LogEnd { .. } => refused(ErrorCode::KafkaStorageError),
             Query::DeleteRecords { before } => Answer::Deleted {
                 low_watermark: Offset(before),
             },

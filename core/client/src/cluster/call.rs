@@ -68,6 +68,7 @@ macro_rules! requests {
 }
 
 requests! {
+    AcceptLossRequest<'static>: 0..=0,
     AddOffsetsToTxnRequest<'static>: 2..=4,
     AddPartitionsToTxnRequest<'static>: 2..=3,
     AddRaftVoterRequest<'static>: 0..=1,
@@ -91,7 +92,9 @@ requests! {
     DescribeClientQuotasRequest<'static>: 0..=1,
     DescribeClusterRequest: 2..=2,
     DescribeConfigsRequest<'static>: 2..=4,
+    DescribeCorruptionRequest: 0..=0,
     DescribeGroupsRequest<'static>: 4..=5,
+    DescribeHolesRequest<'static>: 0..=0,
     DescribeLogDirsRequest<'static>: 2..=5,
     DescribeProducersRequest<'static>: 0..=0,
     DescribeQuorumRequest<'static>: 0..=2,

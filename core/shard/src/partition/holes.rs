@@ -3,13 +3,13 @@
 
 use std::ops::Range;
 
-use ottla_log::Log;
-use ottla_machine::{LeaderEpoch, Level, NodeId, Offset};
-use ottla_protocol::HoleQuery;
+use ottla_log::{Ending, Log};
+use ottla_machine::{Level, NodeId, Offset};
+use ottla_protocol::repair::Outcome;
 use ottla_replica::integrity::{FollowerProgress, Role, View};
 
 use super::{Partition, PartitionStage};
-use crate::{Answer, Follower, IsrProposal, ShardEffects};
+use crate::{Follower, IsrProposal, ReplicaHoles, ShardEffects};
 
 impl Partition {
     /// The facts on which its `Integrity` decides.
@@ -142,15 +142,24 @@ impl Partition {
         }
     }
 
+    /// Passes an operator's statement about a transaction to the log.
+    pub fn state_outcome(&mut self, first: Offset, outcome: Outcome) {
+        let ending = match outcome {
+            Outcome::Abort => Ending::Marker { commit: false },
+            Outcome::Commit => Ending::Marker { commit: true },
+            Outcome::Continue => Ending::Continues,
+        };
+        if let Some(log) = self.open_log_mut() {
+            log.state_outcome(first, ending);
+        }
+    }
+
     /// The response to a query for its holes.
-    pub fn list_hole(&self, log: &Log, HoleQuery(after): HoleQuery) -> Answer {
-        let status = self.integrity.status(self.integrity_view());
-        let hole = log.holes().find(|it| after < it.end.0 && !it.is_empty());
-        let hole = hole.unwrap_or(Offset(-1)..Offset(-1));
-        Answer::Offset {
-            timestamp: hole.end.0,
-            offset: hole.start,
-            leader_epoch: LeaderEpoch(status.bits()),
+    pub fn describe_holes(&self, log: &Log) -> ReplicaHoles {
+        ReplicaHoles {
+            holes: log.holes().filter(|it| !it.is_empty()).collect(),
+            status: self.integrity.status(self.integrity_view()),
+            unknown_outcomes: log.unknown_outcomes().copied().collect(),
         }
     }
 }

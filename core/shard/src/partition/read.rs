@@ -14,7 +14,7 @@
 use ottla_log::{Absent, BatchRange, Blocks, Extent, Found, LogPhase, RangeRead};
 use ottla_machine::{LeaderEpoch, NodeId, Offset, Parts, plant};
 use ottla_metadata::Image;
-use ottla_protocol::{ErrorCode, HoleQuery, TieredQuery};
+use ottla_protocol::{ErrorCode, TieredQuery};
 use ottla_record::HEADER_LEN;
 use ottla_replica::{Leader, Promise, Replica};
 
@@ -23,7 +23,7 @@ use super::remote::RemoteLog;
 use super::{Partition, PartitionStage};
 use crate::log_dirs::log_dir::LogDir;
 use crate::{
-    Answer, FETCH_AT_HOLE, Isolation, LOG_END_PROBE, Query, REPAIRING_REPLICA, Read, ReadAnswer,
+    Answer, FETCH_AT_HOLE, Isolation, LogEnd, Query, REPAIRING_REPLICA, Read, ReadAnswer,
     ReplicaLocation, Source,
 };
 
@@ -87,9 +87,6 @@ impl QueryEvaluator<'_> {
         let mut answer = self.empty_response(replica, read);
         if answer.preferred.is_some() {
             return Ok(Answer::Read(answer));
-        }
-        if is_probe(read) {
-            return Ok(Answer::Read(with_log_end(answer, replica)));
         }
         if let Some(end) = missing_until(replica, read) {
             answer.diverging = Some((LeaderEpoch::NONE, end));
@@ -287,9 +284,23 @@ impl QueryEvaluator<'_> {
             })),
             // The shard handles this before evaluation.
             Query::Relocate(_) => Ok(Answer::Relocating),
-            Query::AcceptLoss => Ok(Answer::Deleted {
-                low_watermark: replica.log().start_offset(),
-            }),
+            Query::Holes => Ok(Answer::Holes(
+                partition.describe_holes(replica.log()).into(),
+            )),
+            // The shard handles these after evaluation.
+            Query::StateOutcome { .. } | Query::AcceptLoss => Ok(Answer::Accepted),
+            Query::LogEnd {
+                current_leader_epoch,
+                ..
+            } => {
+                validate_reader(
+                    partition,
+                    replica,
+                    Source::Nearest(None),
+                    current_leader_epoch,
+                )?;
+                Ok(Answer::LogEnd(log_end(replica)))
+            }
             Query::DeleteRecords { before } => delete_records(partition, replica, before, pending),
             Query::ListOffset {
                 current_leader_epoch,
@@ -393,9 +404,6 @@ impl QueryEvaluator<'_> {
                 }
                 Ok(listed(found))
             }
-            _ if let Some(query) = HoleQuery::of(timestamp) => {
-                Ok(self.partition.list_hole(log, query))
-            }
             _ if matches!(timestamp, LATEST_TIERED | EARLIEST_PENDING)
                 || TieredQuery::of(timestamp).is_some() =>
             {
@@ -411,7 +419,7 @@ impl QueryEvaluator<'_> {
 }
 
 impl Partition {
-    /// Whether the elected replica compares its log with this one, or completes it.
+    /// Whether the elected replica completes its log from this one.
     pub fn is_fetch_by_leader(&self, read: &Read) -> bool {
         let metadata = &self.metadata;
         matches!(read.isolation, Isolation::Replica(by) if by.node == metadata.leader)
@@ -422,7 +430,7 @@ impl Partition {
 /// The replicas that may serve a read. A follower also serves the comparisons and repairs of
 /// others.
 fn source_for(partition: &Partition, read: &Read) -> Source {
-    match is_probe(read) || is_repair(read) || partition.is_fetch_by_leader(read) {
+    match is_repair(read) || partition.is_fetch_by_leader(read) {
         true => Source::Nearest(None),
         false => read.source,
     }
@@ -444,15 +452,16 @@ fn require_complete(
     }
 }
 
-/// Completes the response to a probe.
-fn with_log_end(mut answer: ReadAnswer, replica: &Replica) -> ReadAnswer {
+fn log_end(replica: &Replica) -> LogEnd {
     let log = replica.log();
     let end = log.written();
-    answer.diverging = Some((log.epoch_at(end.plus(-1)), end));
-    if let Some(durable_end) = log.unconfirmed_end() {
-        answer.last_stable_offset = Offset(-1 - durable_end.0);
+    LogEnd {
+        start: log.start_offset(),
+        high_watermark: replica.high_watermark(),
+        end,
+        last_epoch: log.epoch_at(end.plus(-1)),
+        unconfirmed_end: log.unconfirmed_end(),
     }
-    answer
 }
 
 fn is_repair(read: &Read) -> bool {
@@ -465,11 +474,6 @@ fn missing_until(replica: &Replica, read: &Read) -> Option<Offset> {
     let is_deleted = read.from < log.start_offset();
     let hole_end = log.hole_at(read.from).map(|it| it.offsets.end);
     is_deleted.then(|| log.start_offset()).or(hole_end)
-}
-
-/// Whether another replica requests the end of this log.
-fn is_probe(read: &Read) -> bool {
-    matches!(read.isolation, Isolation::Replica(_)) && read.last_fetched_epoch == LOG_END_PROBE
 }
 
 /// Checks that this replica may serve a reader that knows leader epoch `known`, and returns the

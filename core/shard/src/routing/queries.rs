@@ -78,6 +78,17 @@ impl Shard {
         {
             self.on_follower_fetch(now, slot, follower, read, fx);
         }
+        if let QueryKind::Other(
+            _,
+            Query::LogEnd {
+                by,
+                current_leader_epoch,
+                log_start,
+            },
+        ) = query.kind
+        {
+            self.on_replica_request(now, slot, (by, current_leader_epoch), log_start, fx);
+        }
         let partition = &self.partitions[slot];
         let evaluator = QueryEvaluator {
             partition,
@@ -106,6 +117,9 @@ impl Shard {
             ) => {
                 let isolation = Isolation::of_range(read);
                 self.partitions.arm(slot, *watch, isolation, *visible_end);
+            }
+            (QueryKind::Other(_, Query::StateOutcome { first, outcome }), _) => {
+                self.partitions[slot].state_outcome(*first, *outcome);
             }
             (QueryKind::Other(_, Query::AcceptLoss), _) => self.accept_loss(now, slot, fx),
             (_, Answer::Location(location)) => location.future = self.relocations.future(id),

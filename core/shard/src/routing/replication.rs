@@ -25,7 +25,8 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         if self.comparisons.awaits(leader, number) {
-            return (self.comparisons).on_response(now, leader, fetched, &mut self.partitions, fx);
+            let partitions = &mut self.partitions;
+            return (self.comparisons).on_response(now, (leader, number), fetched, partitions, fx);
         }
         let (partitions, timers) = (&self.partitions, &mut self.timers);
         let Some(key) =
@@ -180,15 +181,9 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
-        if partition.integrity.has_missed(follower.node) {
-            self.repairs.hurry(now, partition.id, &mut self.timers);
-        }
         let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image());
-        if partition.is_fetch_by_leader(read) {
-            // The elected replica would adopt a start that this log has only reached by a loss.
-            let kept = read.log_start..Offset(i64::MAX);
-            self.compare_start(now, slot, kept, false, fx);
-        }
+        let by = (follower.node, read.current_leader_epoch);
+        self.on_replica_request(now, slot, by, read.log_start, fx);
         if effect == FetchEffect::Ignored {
             return;
         }
@@ -200,6 +195,25 @@ impl Shard {
             self.partitions.mark_dirty(slot);
         }
         self.retry_deletions(now, slot, fx);
+    }
+
+    /// Uses what a fetch or a probe shows about the replica on `node`.
+    pub(super) fn on_replica_request(
+        &mut self,
+        now: Now,
+        slot: u32,
+        (node, leader_epoch): (NodeId, LeaderEpoch),
+        log_start: Offset,
+        fx: &mut ShardEffects,
+    ) {
+        let partition = &self.partitions[slot];
+        if partition.integrity.has_missed(node) {
+            self.repairs.hurry(now, partition.id, &mut self.timers);
+        }
+        if node == partition.metadata.leader && leader_epoch == partition.metadata.leader_epoch {
+            // The elected replica would adopt a start that this log has only reached by a loss.
+            self.compare_start(now, slot, log_start..Offset(i64::MAX), false, fx);
+        }
     }
 
     pub(crate) fn on_isr_outcome(

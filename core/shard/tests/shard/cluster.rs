@@ -130,16 +130,7 @@ impl Cluster {
 
     /// An active broker in a rack.
     pub fn broker(&mut self, id: i32, rack: &str) {
-        let feature = BrokerFeature {
-            name: "ottla.topic.durability".into(),
-            ..BrokerFeature::default()
-        };
-        self.register(id, rack, vec![feature]);
-    }
-
-    /// An active broker that supports no comparisons.
-    pub fn kafka_broker(&mut self, id: i32) {
-        self.register(id, "rack", Vec::new());
+        self.register(id, rack, Vec::new());
     }
 
     fn register(&mut self, id: i32, rack: &str, features: Vec<BrokerFeature<'_>>) {

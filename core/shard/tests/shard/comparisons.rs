@@ -121,10 +121,8 @@ fn leader_that_crashes_before_it_lists_a_copied_gap_fetches_it_again() {
 #[test]
 fn replica_of_kafka_does_not_delay_the_leader() {
     let mut world = elected_after_a_loss(false);
-    world.cluster.kafka_broker(2);
-    world.follow();
     give(&mut world, 0, |it| {
-        it.error = Some(ErrorCode::NotLeaderOrFollower)
+        it.error = Some(ErrorCode::UnsupportedVersion)
     });
     assert!(world.leads());
 }
@@ -183,12 +181,20 @@ fn follower_serves_its_uncommitted_records_only_to_its_leader() {
     assert_eq!(world.answer_read(read(2)).map(|it| it.next), Ok(Offset(2)));
     let rejected = world.answer_read(read(3)).map(|it| it.next);
     assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
-    let probe = Read {
-        last_fetched_epoch: LOG_END_PROBE,
-        ..read(3)
+    let log = world.probe(3, 1, 0);
+    assert_eq!((log.last_epoch, log.end), (LeaderEpoch(1), Offset(2)));
+}
+
+/// Release 0.4.0 probes with such a fetch, and would take any other response for a confirmed end.
+#[test]
+fn fetch_after_an_impossible_epoch_is_out_of_range() {
+    let fetch = Read {
+        current_leader_epoch: LeaderEpoch(1),
+        last_fetched_epoch: LeaderEpoch(i32::MAX),
+        ..replicating(2, 0)
     };
-    let end = world.answer_read(probe).map(|it| it.diverging);
-    assert_eq!(end, Ok(Some((LeaderEpoch(1), Offset(2)))));
+    let result = with_records().answer_read(fetch).map(|it| it.diverging);
+    assert_eq!(result, Err(ErrorCode::OffsetOutOfRange));
 }
 
 #[test]
@@ -215,10 +221,19 @@ fn last_leader_that_was_marked_lost_opens_and_completes_its_own_log() {
 
 #[test]
 fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
-    // The second response is that of a leader which does not support probes, such as Kafka.
-    let responses: [fn(&mut Fetched); 2] = [
-        |it| ends_at(2)(it),
-        |it| it.error = Some(ErrorCode::OffsetOutOfRange),
+    // The second leader does not support probes, like one of Kafka.
+    let responses: [fn(&mut World); 2] = [
+        |world| give(world, 0, ends_at(2)),
+        |world| {
+            for error in [ErrorCode::KafkaStorageError, ErrorCode::OffsetOutOfRange] {
+                give(world, 0, |it| {
+                    it.error = Some(ErrorCode::UnsupportedVersion)
+                });
+                world.pass(limits::REPLICATION_BACKOFF_MS);
+                give(world, i64::MAX, |it| it.error = Some(error));
+                world.pass(limits::REPLICATION_BACKOFF_MS);
+            }
+        },
     ];
     for respond in responses {
         let mut world = unable_to_fetch_committed_records();
@@ -246,7 +261,7 @@ fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
         });
         world.pass(limits::REPLICATION_BACKOFF_MS);
         assert!(!is_set_aside(&world), "the leader's own end is in doubt");
-        give(&mut world, 0, respond);
+        respond(&mut world);
         assert!(is_set_aside(&world));
     }
 }

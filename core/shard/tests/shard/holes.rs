@@ -3,13 +3,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_machine::{LeaderEpoch, Offset};
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_media::{Fate, Media};
-use ottla_protocol::{ErrorCode, HoleQuery, RepairStatus};
+use ottla_protocol::repair::Outcome;
+use ottla_protocol::{ErrorCode, RepairStatus};
 use ottla_record::{ABORT, Batches, BuilderSettings, control_batch, end_transaction_value};
 use ottla_shard::{
-    Answer, FETCH_AT_HOLE, FetchPosition, Fetched, Isolation, LOG_END_PROBE, Query,
-    REPAIRING_REPLICA, Read, ReplicaView, ShardCommand, Source,
+    Answer, FETCH_AT_HOLE, FetchPosition, Fetched, Isolation, LOG_END_PROBE, LogEnd, Query,
+    REPAIRING_REPLICA, Read, ReplicaView, ShardCommand,
 };
 
 use crate::cluster::Cluster;
@@ -133,14 +134,21 @@ impl World {
     }
 
     pub fn repair_status(&mut self) -> RepairStatus {
-        let query = Query::ListOffset {
-            current_leader_epoch: LeaderEpoch::NONE,
-            timestamp: HoleQuery(0).timestamp(),
-            isolation: Isolation::ReadUncommitted,
-            source: Source::Nearest(None),
+        match self.query(1, 0, Query::Holes) {
+            Answer::Holes(found) => found.status,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Probes the log as this node, which is in leader epoch `epoch`.
+    pub fn probe(&mut self, node: i32, epoch: i32, log_start: i64) -> LogEnd {
+        let query = Query::LogEnd {
+            by: NodeId(node),
+            current_leader_epoch: LeaderEpoch(epoch),
+            log_start: Offset(log_start),
         };
         match self.query(1, 0, query) {
-            Answer::Offset { leader_epoch, .. } => RepairStatus::from_bits(leader_epoch.0),
+            Answer::LogEnd(end) => end,
             other => panic!("{other:?}"),
         }
     }
@@ -417,6 +425,38 @@ fn accepted_loss_gives_up_only_the_records_that_no_replica_has() {
 }
 
 #[test]
+fn lost_marker_without_an_index_entry_is_given_up_only_with_its_outcome() {
+    let (mut disk, cluster) = elected(false);
+    flip(&mut disk, 5);
+    edit(
+        &mut disk,
+        "t-0",
+        &segment(3).replace(".log", ".txnindex"),
+        Vec::clear,
+    );
+    let mut world = start(disk, cluster, false);
+    let other = without(&[5]);
+    let accept = |world: &mut World| {
+        world.query(1, 0, Query::AcceptLoss);
+        world.serve(20, &[(2, &other), (3, &other)]);
+        let Answer::Holes(found) = world.query(1, 0, Query::Holes) else {
+            panic!("the log is open");
+        };
+        assert!(!found.status.accepts_loss);
+        let unknown = found.unknown_outcomes.iter().map(|it| it.transaction);
+        Vec::from_iter(unknown.map(|it| (it.producer_id, it.first.0)))
+    };
+    assert_eq!(accept(&mut world), [(7, 2)]);
+    assert_eq!(world.holes(), [(5, 6)]);
+    let (first, outcome) = (Offset(2), Outcome::Abort);
+    world.query(1, 0, Query::StateOutcome { first, outcome });
+    assert_eq!(accept(&mut world), []);
+    assert_eq!(world.holes(), []);
+    assert_eq!(world.replica().last_stable_offset, Offset(END));
+    assert_eq!(world.replica().aborted(Offset(2), Offset(3)), [(7, 2)]);
+}
+
+#[test]
 fn loss_that_is_accepted_during_an_attempt_does_not_wait_for_the_backoff() {
     let (mut disk, cluster) = elected(false);
     flip(&mut disk, 7);
@@ -515,14 +555,7 @@ fn follower_takes_a_missing_first_segment_for_lost_only_if_its_leader_has_it() {
 fn follower_shows_an_elected_replica_no_start_that_only_a_loss_explains() {
     for (log_start, holes) in [(0, &[(0, 3)][..]), (3, &[])] {
         let mut world = without_first_segment_and_inventory(stopped(true));
-        let probe = Read {
-            last_fetched_epoch: LOG_END_PROBE,
-            current_leader_epoch: LeaderEpoch(1),
-            log_start: Offset(log_start),
-            ..replicating(2, 0)
-        };
-        let answer = world.answer_read(probe).expect("a response");
-        assert_eq!(answer.log_start_offset, Offset(log_start));
+        assert_eq!(world.probe(2, 1, log_start).start, Offset(log_start));
         assert_eq!(world.holes(), holes);
     }
 }

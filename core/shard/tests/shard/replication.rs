@@ -905,14 +905,7 @@ fn emptied_follower_doubts_its_end_until_it_has_caught_up_in_the_isr() {
     cluster.elect(1, 0, 2);
     let mut world = World::over(disk.media, cluster, Setting::clean(12)).up();
     world.run();
-    let doubts_end = |world: &mut World| {
-        let probe = Read {
-            last_fetched_epoch: ottla_shard::LOG_END_PROBE,
-            ..replicating(2, 0)
-        };
-        let answer = world.answer_read(probe).expect("a response");
-        answer.last_stable_offset < Offset(0)
-    };
+    let doubts_end = |world: &mut World| world.probe(2, -1, 0).unconfirmed_end.is_some();
     give(&mut world, 0, |it| it.high_watermark = Offset(1));
     assert!(doubts_end(&mut world), "the metadata is no evidence");
     world.cluster.isr(1, 0, &[2]);

@@ -316,7 +316,13 @@ impl World {
             ShardReply::Fetch(round) => self.rounds.push(round),
             ShardReply::Extracted(_, result) => self.extracted.push(result),
             ShardReply::RepairFetch(fetch) => self.repair_fetches.push(fetch),
-            ShardReply::Corruption(report) => self.corruption = report,
+            ShardReply::Corruption(replicas) => {
+                let lines = replicas.iter().map(|it| {
+                    let state = format!("{:?}", it.state).to_lowercase();
+                    format!("{state} {}-{} {}", it.topic, it.index, it.reason)
+                });
+                self.corruption = Vec::from_iter(lines).join("\n");
+            }
             ShardReply::Elected | ShardReply::StoreFound(_) => {}
             ShardReply::Started => self.started = true,
             ShardReply::Placed(placed) => self.placed.extend(placed),

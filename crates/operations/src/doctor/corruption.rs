@@ -1,13 +1,15 @@
 //! Reports the corrupt and lost replicas that the brokers have found, and their repair.
 
+use ottla_client::admin::CorruptionState;
+
 use super::finding::Severity::{Critical, Info, Warning};
 use super::finding::{Finding, subject};
-use crate::snapshot::{CORRUPTION_REPORT, Snapshot};
+use crate::snapshot::Snapshot;
 
 pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
     let kinds = [
         (
-            "unrepairable",
+            CorruptionState::Unrepairable,
             (Critical, "unrepairable-replicas"),
             [
                 "is corrupt and cannot be repaired",
@@ -17,7 +19,7 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
              and how to give up only those:",
         ),
         (
-            "repairing",
+            CorruptionState::Repairing,
             (Warning, "repairing-replicas"),
             [
                 "is corrupt and being repaired",
@@ -27,7 +29,7 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
              To see the remaining holes:",
         ),
         (
-            "repaired",
+            CorruptionState::Repaired,
             (Info, "repaired-replicas"),
             [
                 "was corrupt and has been repaired",
@@ -50,17 +52,14 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
 }
 
 /// Describes the replicas in one state.
-fn replicas_in(now: &Snapshot, state: &str) -> Vec<String> {
+fn replicas_in(now: &Snapshot, state: CorruptionState) -> Vec<String> {
     let mut replicas = Vec::new();
-    for (broker, configs) in &now.broker_configs {
-        let report = configs
-            .get(CORRUPTION_REPORT)
-            .and_then(|it| it.value.as_deref());
-        for line in report.unwrap_or_default().lines() {
-            let rest = line.strip_prefix(state).and_then(|it| it.strip_prefix(' '));
-            if let Some((partition, why)) = rest.and_then(|it| it.split_once(' ')) {
-                replicas.push(format!("{partition} on broker {broker}: {why}"));
-            }
+    for (broker, found) in &now.corruption {
+        for it in found.iter().filter(|it| it.state == state) {
+            replicas.push(format!(
+                "{} on broker {broker}: {}",
+                it.partition, it.reason
+            ));
         }
     }
     replicas

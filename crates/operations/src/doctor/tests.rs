@@ -334,12 +334,16 @@ fn hold_after_a_gap_is_reported_with_its_end() {
 #[test]
 fn corrupt_replicas_are_reported_by_their_state() {
     let mut now = healthy();
-    let report = ottla_client::admin::ConfigEntry {
-        value: Some("repaired a-0 CRC mismatch\nunrepairable b-1 the file is missing".into()),
-        ..Default::default()
+    let replica = |topic, index, state, reason: &str| ottla_client::admin::CorruptReplica {
+        partition: TopicPartition::new(topic, index),
+        state,
+        reason: reason.into(),
     };
-    let configs = now.broker_configs.entry(2).or_default();
-    configs.insert(crate::snapshot::CORRUPTION_REPORT.into(), report);
+    let found = [
+        replica("a", 0, CorruptionState::Repaired, "CRC mismatch"),
+        replica("b", 1, CorruptionState::Unrepairable, "the file is missing"),
+    ];
+    now.corruption.insert(2, found.into());
     assert_eq!(
         names(&now, &now),
         ["unrepairable-replicas", "repaired-replicas"]

@@ -6,15 +6,20 @@
 //!
 //! A replica makes a last attempt to fill its holes, and does not report the outcome. The losses
 //! are therefore read back from the log, where empty batches have replaced them.
+//!
+//! A replica gives up nothing while it lacks the outcome of a transaction. Its partition is finished
+//! then, unless the operator has stated that outcome, or another replica can supply the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use ottla_client::admin::{AcceptLoss, ListReplicaOffsets, ReplicaId, ScanBatches};
+use ottla_client::admin::{
+    AcceptLoss, ListReplicaOffsets, ReplicaId, RestoredMarker, ScanBatches, TransactionOutcomes,
+};
 use ottla_client::{Admin, Error, ErrorCode, ErrorKind, Recovery, TopicPartition};
 
 use super::offsets::Offsets;
-use super::state::{Partition, ReplicaState};
+use super::state::{Partition, Replica, ReplicaState};
 use super::survey::{Survey, replica};
 
 /// What a partition has given up.
@@ -22,6 +27,8 @@ use super::survey::{Survey, replica};
 pub struct Loss {
     /// The offsets whose records were given up.
     pub offsets: Offsets,
+    /// The transaction markers that were written at some of those offsets.
+    pub restored: Vec<RestoredMarker>,
     /// Why the log could not be read back. `offsets` then follows from the replicas' holes alone.
     pub unverified: Option<Error>,
     /// Whether the elected replica has stopped waiting for silent ones. No offsets are known for the
@@ -36,6 +43,8 @@ struct History {
     lost: Offsets,
     /// The replicas that were told to accept the loss.
     accepting: BTreeSet<i32>,
+    /// The brokers and first offsets of the listed transactions whose outcomes were sent.
+    stated: BTreeSet<(i32, i64)>,
     has_waited: bool,
     /// The log end offset of the elected replica while it waited.
     waited_at: Option<i64>,
@@ -45,27 +54,41 @@ struct History {
 #[derive(Clone, Debug, Default)]
 pub struct Acceptance {
     partitions: BTreeMap<TopicPartition, History>,
+    outcomes: TransactionOutcomes,
     was_settled: bool,
 }
 
 impl Acceptance {
+    /// Starts with the outcomes of transactions that the operator has stated.
+    pub fn new(outcomes: TransactionOutcomes) -> Acceptance {
+        Acceptance {
+            outcomes,
+            ..Acceptance::default()
+        }
+    }
+
     /// Acts on a new survey, and returns whether nothing is left to give up.
     pub async fn step(&mut self, admin: &Admin, survey: &Survey) -> Result<bool, Error> {
-        let replicas = self.on_survey(survey);
+        let (replicas, is_complete) = self.on_survey(survey);
         if !replicas.is_empty() {
-            let results = admin.run(AcceptLoss { replicas }).await?;
+            let outcomes = self.outcomes.clone();
+            let results = admin.run(AcceptLoss { replicas, outcomes }).await?;
             let mut errors = results.into_iter().filter_map(|it| it.1.err());
             if let Some(error) = errors.find(|it| !is_temporary(it)) {
                 return Err(error);
             }
         }
-        Ok(self.is_complete(survey))
+        Ok(is_complete)
     }
 
-    /// Returns the replicas that have to be told to accept the loss.
-    pub(super) fn on_survey(&mut self, survey: &Survey) -> Vec<ReplicaId> {
+    /// Returns the replicas that have to be told to accept the loss, and whether nothing is left.
+    pub(super) fn on_survey(&mut self, survey: &Survey) -> (Vec<ReplicaId>, bool) {
         let mut replicas = Vec::new();
         for (id, partition) in survey.iter().filter(|it| it.1.is_unsettled()) {
+            let all = partition.replicas.iter();
+            let willing =
+                all.filter(|it| it.needs_acceptance() && !self.refuses(id, partition, it));
+            let willing = Vec::from_iter(willing);
             let history = self.partitions.entry(id.clone()).or_default();
             history.holes = history.holes.with(&partition.holes());
             history.lost = history.lost.with(&partition.lost());
@@ -74,19 +97,46 @@ impl Acceptance {
                     history.has_waited = true;
                     history.waited_at = history.waited_at.or(it.log.as_ref().map(|it| it.end));
                 }
-                if it.needs_acceptance() {
-                    history.accepting.insert(it.broker);
-                    replicas.push(replica(id, it.broker));
-                }
+            }
+            for it in willing {
+                history.accepting.insert(it.broker);
+                let listed = it.unknown_outcomes.iter();
+                (history.stated).extend(listed.map(|unknown| (it.broker, unknown.first_offset)));
+                replicas.push(replica(id, it.broker));
             }
         }
-        replicas
+        let is_settled = replicas.is_empty() && self.pending(survey).next().is_none();
+        (replicas, self.is_complete(is_settled))
+    }
+
+    /// Whether a replica has received the request, and another one would change nothing.
+    fn refuses(&self, id: &TopicPartition, partition: &Partition, replica: &Replica) -> bool {
+        let history = self.partitions.get(id);
+        let Some(history) = history.filter(|it| it.accepting.contains(&replica.broker)) else {
+            return false;
+        };
+        let lacks_outcome = replica.unknown_outcomes.iter().any(|it| {
+            let was_sent = history.stated.contains(&(replica.broker, it.first_offset));
+            let is_stated = self.outcomes.contains_key(&(id.clone(), it.first_offset));
+            !is_stated || (was_sent && it.is_rejected)
+        });
+        // Another replica may have known the outcome, and now has the marker.
+        let has_no_source = !partition.lost().within(&replica.holes).is_empty();
+        let is_busy = replica.status.accepts_loss || replica.status.awaits_replicas;
+        lacks_outcome && has_no_source && !is_busy
+    }
+
+    /// Whether only replicas that refuse have something left to give up.
+    fn is_refused(&self, id: &TopicPartition, partition: &Partition) -> bool {
+        let all = partition.replicas.iter();
+        let mut unfinished =
+            (all.filter(|it| it.needs_acceptance() || it.status.accepts_loss)).peekable();
+        unfinished.peek().is_some() && unfinished.all(|it| self.refuses(id, partition, it))
     }
 
     /// A survey is not atomic: one replica can expose a hole in another that has already responded.
     /// After any change, two surveys in a row must therefore be settled.
-    pub(super) fn is_complete(&mut self, survey: &Survey) -> bool {
-        let is_settled = self.pending(survey).next().is_none();
+    fn is_complete(&mut self, is_settled: bool) -> bool {
         let was_settled = std::mem::replace(&mut self.was_settled, is_settled);
         is_settled && (was_settled || self.partitions.is_empty())
     }
@@ -96,7 +146,7 @@ impl Acceptance {
         let is_pending = |id: &TopicPartition, partition: &Partition| {
             let accepting = self.partitions.get(id).map(|it| &it.accepting);
             let mut silent = partition.replicas.iter().filter(|it| it.error.is_some());
-            partition.is_unsettled()
+            (partition.is_unsettled() && !self.is_refused(id, partition))
                 || silent.any(|it| accepting.is_some_and(|all| all.contains(&it.broker)))
         };
         let pending = survey.iter().filter(move |(id, it)| is_pending(id, it));
@@ -123,6 +173,7 @@ impl Acceptance {
             let absent = history.lost.without(&scan.kept).without(&source.holes);
             let loss = Loss {
                 offsets: scan.given_up.with(&absent),
+                restored: scan.restored,
                 unverified: result.err(),
                 stopped_waiting: history.has_waited
                     && !silent.is_empty()
@@ -149,6 +200,7 @@ fn is_temporary(error: &Error) -> bool {
 struct Scan {
     kept: Offsets,
     given_up: Offsets,
+    restored: Vec<RestoredMarker>,
 }
 
 impl Scan {
@@ -191,6 +243,8 @@ impl Scan {
             };
             let given_up = offsets(true).within(&Offsets::of(range.clone()));
             self.given_up = self.given_up.with(&given_up);
+            let restored = batches.iter().filter_map(|it| it.restored);
+            (self.restored).extend(restored.filter(|it| range.contains(&it.offset)));
             self.kept = self.kept.with(&offsets(false));
             let next = batches.last().map(|it| it.offsets.end);
             from = next.filter(|it| from < *it).ok_or_else(|| {

@@ -9,7 +9,7 @@ mod survey;
 pub use acceptance::{Acceptance, Loss};
 pub use offsets::Offsets;
 pub use state::{Condition, Partition, Replica, ReplicaState};
-pub use survey::{Survey, survey};
+pub use survey::{Survey, latest_transactions, survey};
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ottla_client::admin::RepairStatus;
+use ottla_client::admin::{RepairStatus, UnknownOutcome};
 use ottla_client::{Error, ErrorCode};
 use serde::Serialize;
 
@@ -30,6 +30,8 @@ pub struct Replica {
     pub has_holes: bool,
     /// The state of its repair.
     pub status: RepairStatus,
+    /// The transactions that have kept it from giving up its holes.
+    pub unknown_outcomes: Vec<UnknownOutcome>,
     /// Its log start and end offsets. They are known only if the partition needs a repair.
     pub log: Option<Range<i64>>,
 }
@@ -50,7 +52,7 @@ pub enum ReplicaState {
     AcceptingLoss,
     /// Its broker has responded, but cannot open the log.
     Offline,
-    /// Its broker runs Kafka, or Ottla 0.3.0 or earlier.
+    /// Its broker runs Kafka, or Ottla 0.4.0 or earlier.
     Unsupported,
     /// Its broker has not responded, or has returned another error.
     NoResponse,
@@ -121,6 +123,15 @@ impl Partition {
     /// The offsets of the holes that no responding replica has intact.
     pub fn lost(&self) -> Offsets {
         (self.replicas.iter()).fold(self.holes(), |rest, it| rest.without(&it.intact()))
+    }
+
+    /// The transactions whose outcomes a replica needs before it gives up its holes, in order.
+    pub fn unknown_outcomes(&self) -> Vec<UnknownOutcome> {
+        let all = self.replicas.iter().flat_map(|it| &it.unknown_outcomes);
+        let mut all = Vec::from_iter(all.copied());
+        all.sort_by_key(|it| (it.first_offset, !it.is_rejected));
+        all.dedup_by_key(|it| it.first_offset);
+        all
     }
 
     /// The brokers whose replicas are in one of these states.

@@ -1,9 +1,12 @@
 //! Queries every replica of some partitions for its holes. It changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_client::admin::{FindHoles, ListReplicaOffsets, ListTopics, ReplicaId};
+use ottla_client::admin::{
+    DescribeHoles, DescribeTransactions, ListReplicaOffsets, ListTopics, ListTransactions,
+    ReplicaId, TransactionDescription,
+};
 use ottla_client::{Admin, Error, TopicPartition};
 use ottla_machine::CollectBTree;
 
@@ -18,12 +21,12 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 /// The state of partitions.
 pub type Survey = BTreeMap<TopicPartition, Partition>;
 
-/// Surveys the selected partitions, or those of all topics, including the internal ones. The error
-/// of one replica is part of the result, unless it is a denial.
-pub async fn survey(admin: &Admin, selection: Option<&Selection>) -> Result<Survey, Error> {
-    let described = match selection {
-        Some(it) => selection::resolve(admin, std::slice::from_ref(it)).await?,
-        None => {
+/// Surveys the selected partitions, or else those of all topics, including the internal ones. The
+/// error of one replica is part of the result, unless it is a denial.
+pub async fn survey(admin: &Admin, selections: &[Selection]) -> Result<Survey, Error> {
+    let described = match selections {
+        [_, ..] => selection::resolve(admin, selections).await?,
+        [] => {
             let mut all = BTreeMap::new();
             for topic in admin.run(ListTopics { internal: true }).await? {
                 let id = |index| TopicPartition::new(topic.name.as_str(), index);
@@ -50,36 +53,46 @@ pub(super) fn replica(partition: &TopicPartition, broker: i32) -> ReplicaId {
     ReplicaId { partition, broker }
 }
 
-/// Each round finds the next hole of the replicas that had one in the round before.
 async fn holes(admin: &Admin, ids: Vec<ReplicaId>) -> Result<BTreeMap<ReplicaId, Replica>, Error> {
-    let mut replicas = BTreeMap::<ReplicaId, Replica>::new();
-    let mut after: BTreeMap<_, _> = ids.into_iter().map(|id| (id, 0)).collect_btree();
-    while !after.is_empty() {
-        let queried = std::mem::take(&mut after);
-        let call = FindHoles {
-            after: queried.clone(),
+    let mut replicas = BTreeMap::new();
+    for (id, result) in admin.run(DescribeHoles { replicas: ids }).await? {
+        let mut replica = Replica {
+            broker: id.broker,
+            ..Replica::default()
         };
-        for (id, result) in admin.run(call).await? {
-            let it = replicas.entry(id.clone()).or_default();
-            match result {
-                Ok(next) => {
-                    it.status = next.status;
-                    // A hole that does not advance the query would repeat forever.
-                    if let Some(hole) = next.offsets.filter(|it| queried[&id] < it.end) {
-                        after.insert(id.clone(), hole.end);
-                        (it.holes, it.has_holes) = (it.holes.with(&Offsets::of(hole)), true);
-                    }
-                }
-                Err(error) if error.is_denial() => return Err(error),
-                Err(error) => {
-                    *it = Replica::default();
-                    it.error = Some(error);
-                }
+        match result {
+            Ok(found) => {
+                replica.status = found.status;
+                replica.has_holes = !found.holes.is_empty();
+                replica.holes = Offsets::from_iter(found.holes);
+                replica.unknown_outcomes = found.unknown_outcomes;
             }
-            it.broker = id.broker;
+            Err(error) if error.is_denial() => return Err(error),
+            Err(error) => replica.error = Some(error),
         }
+        replicas.insert(id, replica);
     }
     Ok(replicas)
+}
+
+/// The latest transaction of each of these producers, as far as the coordinators tell. It names the
+/// producer, but proves no outcome in a partition: the producer may have started another since.
+pub async fn latest_transactions(
+    admin: &Admin,
+    producers: BTreeSet<i64>,
+) -> BTreeMap<i64, TransactionDescription> {
+    if producers.is_empty() {
+        return BTreeMap::new();
+    }
+    let admin = admin.with_timeout(LOG_TIMEOUT);
+    let listed = admin.run(ListTransactions {}).await.unwrap_or_default();
+    let listed = listed
+        .into_iter()
+        .filter(|it| producers.contains(&it.producer_id));
+    let transactional_ids = listed.map(|it| it.transactional_id).collect();
+    let described = admin.run(DescribeTransactions { transactional_ids }).await;
+    let described = described.map(|it| it.split().0).unwrap_or_default();
+    (described.into_values().map(|it| (it.producer_id, it))).collect_btree()
 }
 
 /// Adds the log start and end offsets, because a replica that lags has no hole and no records either.

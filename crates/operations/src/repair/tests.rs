@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use ottla_client::admin::{TransactionOutcome, UnknownOutcome};
 use ottla_client::{Error, ErrorCode, TopicPartition};
 
 use super::*;
@@ -38,9 +39,8 @@ fn partition<const N: usize>(replicas: [Replica; N]) -> Partition {
 /// The brokers that get a request after this survey, and whether the acceptance is complete.
 fn step<const N: usize>(acceptance: &mut Acceptance, replicas: [Replica; N]) -> (Vec<i32>, bool) {
     let survey = Survey::from([(TopicPartition::new("t", 0), partition(replicas))]);
-    let told = acceptance.on_survey(&survey).into_iter();
-    let told = told.map(|it| it.broker).collect();
-    (told, acceptance.is_complete(&survey))
+    let (told, is_complete) = acceptance.on_survey(&survey);
+    (told.into_iter().map(|it| it.broker).collect(), is_complete)
 }
 
 #[test]
@@ -106,4 +106,33 @@ fn acceptance_follows_holes_until_two_surveys_have_none() {
     }
     assert_eq!(step(it, [intact(), intact()]), (vec![], false));
     assert_eq!(step(it, [intact(), intact()]), (vec![], true));
+}
+
+#[test]
+fn acceptance_ends_at_an_outcome_that_is_missing_or_rejected() {
+    let broken = || holed(0..50, &[(10, 20)]);
+    let asking = |is_rejected| Replica {
+        unknown_outcomes: vec![UnknownOutcome {
+            first_offset: 7,
+            is_rejected,
+            ..UnknownOutcome::default()
+        }],
+        ..broken()
+    };
+    let it = &mut Acceptance::default();
+    assert_eq!(step(it, [asking(false)]), (vec![1], false));
+    assert_eq!(step(it, [asking(false)]), (vec![], false));
+    assert_eq!(step(it, [asking(false)]), (vec![], true));
+    // The second replica has restored the marker.
+    assert_eq!(
+        step(it, [asking(false), holed(0..50, &[])]),
+        (vec![1], false)
+    );
+
+    let stated = ((TopicPartition::new("t", 0), 7), TransactionOutcome::Commit);
+    let it = &mut Acceptance::new([stated].into());
+    assert_eq!(step(it, [broken()]), (vec![1], false));
+    assert_eq!(step(it, [asking(false)]), (vec![1], false));
+    assert_eq!(step(it, [asking(true)]), (vec![], false));
+    assert_eq!(step(it, [asking(true)]), (vec![], true));
 }

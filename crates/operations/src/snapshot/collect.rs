@@ -18,8 +18,7 @@ use ottla_protocol::standby;
 use ottla_record::copied;
 
 use super::state::{
-    Broker, BrokerState, CORRUPTION_REPORT, Group, HELD_UNTIL, ONE_DISK_CHOSEN, Offsets, Part,
-    STALL_MS, Snapshot,
+    Broker, BrokerState, Group, HELD_UNTIL, ONE_DISK_CHOSEN, Offsets, Part, STALL_MS, Snapshot,
 };
 use crate::connection::Probe;
 use crate::mirror::standby::{STATUS_GROUP, read_status};
@@ -47,7 +46,6 @@ const TOPIC_CONFIGS: &[&str] = &[
 ];
 
 const BROKER_CONFIGS: &[&str] = &[
-    CORRUPTION_REPORT,
     "follower.replication.throttled.rate",
     HELD_UNTIL,
     "leader.replication.throttled.rate",
@@ -224,8 +222,14 @@ impl Snapshot {
         };
         let topics = self.topics.keys().cloned().map(Resource::Topic);
         let topics = describe(topics.collect(), TOPIC_CONFIGS);
-        let brokers = self.reachable(Part::Configs).into_iter();
-        let brokers = describe(brokers.map(Resource::Broker).collect(), BROKER_CONFIGS);
+        let brokers = self.reachable(Part::Configs);
+        let corruption = admin.run(DescribeCorruption {
+            brokers: brokers.clone(),
+        });
+        let brokers = describe(
+            brokers.into_iter().map(Resource::Broker).collect(),
+            BROKER_CONFIGS,
+        );
         for results in [topics.await?, brokers.await?] {
             for (resource, entries) in self.values(Part::Configs, results) {
                 let configs = (entries.into_iter().map(|it| (it.name.clone(), it))).collect_btree();
@@ -236,6 +240,11 @@ impl Snapshot {
                 }
             }
         }
+        let mut corruption = corruption.await?;
+        // A broker of Kafka has nothing to report.
+        let is_unsupported = |error: &Error| error.is(ErrorCode::UnsupportedVersion);
+        (corruption.0).retain(|_, it| !it.as_ref().is_err_and(is_unsupported));
+        self.corruption = self.values(Part::Configs, corruption);
         let is_tiered = |topic: &str| self.topic_config(topic, tiered::ENABLE) == Some(true);
         let led = self
             .partitions()

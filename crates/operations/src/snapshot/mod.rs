@@ -4,6 +4,6 @@ mod collect;
 mod state;
 
 pub use state::{
-    Broker, BrokerState, CORRUPTION_REPORT, Configs, Group, HELD_UNTIL, ONE_DISK_CHOSEN, Offsets,
-    Part, STALL_MS, Snapshot, Unsynced,
+    Broker, BrokerState, Configs, Group, HELD_UNTIL, ONE_DISK_CHOSEN, Offsets, Part, STALL_MS,
+    Snapshot, Unsynced,
 };

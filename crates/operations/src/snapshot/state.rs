@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::admin::{
-    ConfigEntry, FoundOffset, GroupDescription, LogDirDescription, PartitionDescription,
-    PartitionLag, ProducerDescription, QuorumDescription, Reassignment, TopicDescription,
-    TransactionDescription,
+    ConfigEntry, CorruptReplica, FoundOffset, GroupDescription, LogDirDescription,
+    PartitionDescription, PartitionLag, ProducerDescription, QuorumDescription, Reassignment,
+    TopicDescription, TransactionDescription,
 };
 use ottla_client::{Error, TopicPartition};
 
@@ -15,10 +15,6 @@ use crate::tiered::RemoteState;
 /// The age from which an uncommitted record is overdue. It is twice the commit interval of Kafka
 /// Connect, the longest among common consumers.
 pub const STALL_MS: i64 = 120_000;
-
-/// The entry of [`Snapshot::broker_configs`] in which an Ottla broker lists its corrupt and lost
-/// replicas. Each line has a state, a partition and a reason, separated by spaces.
-pub const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
 
 /// The entry of [`Snapshot::broker_configs`] with the Unix time in milliseconds until which an Ottla
 /// broker holds back deletions by age, or an empty one.
@@ -87,6 +83,8 @@ pub struct Snapshot {
     pub topic_configs: BTreeMap<String, Configs>,
     /// The configs of each broker that concern durability, throttling and transactions.
     pub broker_configs: BTreeMap<i32, Configs>,
+    /// The corrupt and lost replicas of each broker of Ottla. They belong to [`Part::Configs`].
+    pub corruption: BTreeMap<i32, Vec<CorruptReplica>>,
     /// The state of the tiered partitions. It belongs to [`Part::Configs`].
     pub remote: BTreeMap<TopicPartition, RemoteState>,
     /// What mirrors have stored about standby partitions, if there are any and it could be read.

@@ -4,7 +4,7 @@
 //! cluster-wide broker defaults (4, without a name), this node's loggers (8), client metrics (16)
 //! and groups (32). Other types are rejected.
 //!
-//! A request that names [`CORRUPTION_REPORT`] or [`HELD_UNTIL`] for this broker also gets that entry,
+//! A request that names [`HELD_UNTIL`] for this broker also gets that entry,
 //! which is not a setting. No API of Kafka reports such state, and Kafka ignores the names. Likewise,
 //! a request that names [`ONE_DISK_CHOSEN`] for a topic gets that entry. Tools that copy all configs
 //! of a topic see none of them.
@@ -49,9 +49,6 @@ pub(in crate::api) const API: Api = Api {
     finish: never,
 };
 
-/// The entry whose value is [`ottla_shard::ShardReply::Corruption`].
-const CORRUPTION_REPORT: &str = "ottla.corrupt.replicas";
-
 /// The entry whose value is [`ottla_controller::is_one_disk_chosen`].
 const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";
 
@@ -95,7 +92,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
                     .into_iter()
                     .filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.name)))
                     .collect();
-                for name in [CORRUPTION_REPORT, HELD_UNTIL, ONE_DISK_CHOSEN] {
+                for name in [HELD_UNTIL, ONE_DISK_CHOSEN] {
                     entry.configs.extend(report(context, now, &resource, name));
                 }
             }
@@ -112,15 +109,6 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
     ))
 }
 
-/// The shard's report, and a line of the same form for the metadata log.
-fn corruption_lines(context: &RequestContext) -> String {
-    let mut lines = Vec::from_iter(context.corruption.lines());
-    if context.metadata_repairs > 0 {
-        lines.push("repaired __cluster_metadata-0 its files were corrupt or missing");
-    }
-    lines.join("\n")
-}
-
 /// An entry that is not a setting, if this resource has it and the request names it.
 fn report(
     context: &RequestContext,
@@ -133,7 +121,6 @@ fn report(
         return None;
     }
     let value = match (resource.resource_type, name) {
-        (BROKER, CORRUPTION_REPORT) => corruption_lines(context),
         (BROKER, HELD_UNTIL) if now.gap == Gap::NONE => String::new(),
         (BROKER, HELD_UNTIL) => hold_end(now.gap).0.to_string(),
         (TOPIC, ONE_DISK_CHOSEN) => {

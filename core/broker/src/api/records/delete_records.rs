@@ -4,8 +4,7 @@
 //! partition, which returns the new log start offset once a crash cannot bring the records back.
 //! `timeout_ms` limits only the wait for other replicas. Rejects offsets beyond the high watermark
 //! (OFFSET_OUT_OF_RANGE), internal topics (INVALID_TOPIC_EXCEPTION), and `_schemas` and
-//! compact-only topics (POLICY_VIOLATION). The offset [`ACCEPT_LOSS`] deletes nothing, but gives up
-//! a replica's holes.
+//! compact-only topics (POLICY_VIOLATION).
 //!
 //! Needs Delete on each topic.
 //!
@@ -19,7 +18,7 @@ use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
-use ottla_protocol::{ACCEPT_LOSS, ApiKey, DecodeError, ErrorCode, Reader};
+use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader};
 use ottla_shard::Query;
 
 use crate::api::{Access, Api, ApiOutcome, refused, submit, when_complete};
@@ -56,9 +55,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
         for partition in &topic.partitions {
             let found =
                 cluster::find_by_name(&context.image, &topic.name, partition.partition_index);
-            let question = if partition.offset == ACCEPT_LOSS {
-                Ok(Query::AcceptLoss)
-            } else if cluster::is_internal(&topic.name) {
+            let question = if cluster::is_internal(&topic.name) {
                 Err(refused(ErrorCode::InvalidTopicException, None))
             } else if is_protected(context, &topic.name) {
                 Err(refused(ErrorCode::PolicyViolation, None))
@@ -126,14 +123,7 @@ fn audit(
                 true => partition.offset,
                 false => result.low_watermark,
             };
-            if partition.offset == ACCEPT_LOSS && result.error_code == 0 {
-                let change = format!(
-                    "gave up the holes of partition {}",
-                    partition.partition_index
-                );
-                let resource = Resource::Topic(&topic.name);
-                context.audit_change(call, Operation::Delete, resource, &change);
-            } else if offset > 0 {
+            if offset > 0 {
                 let key = (&*topic.name, partition.partition_index, is_late);
                 let highest = offsets.entry(key).or_default();
                 *highest = offset.max(*highest);

@@ -4,8 +4,7 @@
 //! timestamp (from version 7), -4 earliest local (8), -5 latest tiered (9), -6 earliest not yet
 //! tiered (11). Other negative values, and these in older versions, get UNSUPPORTED_VERSION per
 //! partition. A duplicate partition gets one INVALID_REQUEST result. Ottla's tools query the sizes
-//! and the upload lag of a tiered partition with the timestamps of [`TieredQuery`], and a
-//! replica's holes with those of [`HoleQuery`].
+//! and the upload lag of a tiered partition with the timestamps of [`TieredQuery`].
 //!
 //! Needs Describe on each topic, whatever the replica id.
 //!
@@ -21,7 +20,7 @@ use ottla_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use ottla_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
 };
-use ottla_protocol::{ApiKey, DecodeError, ErrorCode, HoleQuery, Reader, TieredQuery};
+use ottla_protocol::{ApiKey, DecodeError, ErrorCode, Reader, TieredQuery};
 use ottla_shard::{Follower, Isolation, Query, Source};
 
 use crate::api::{Access, Api, ApiOutcome, epoch, isolation, refused, submit, when_complete};
@@ -113,7 +112,6 @@ fn question(
     let special = SPECIAL.iter().find(|(value, _)| *value == timestamp);
     let known = timestamp >= -2
         || TieredQuery::of(timestamp).is_some()
-        || HoleQuery::of(timestamp).is_some()
         || special.is_some_and(|(_, first)| version >= *first);
     if !known {
         return Err(ErrorCode::UnsupportedVersion);

@@ -21,6 +21,7 @@ fn offset(key: ApiKey, version: i16, length: usize) -> Option<usize> {
         | ApiKey::BeginQuorumEpoch
         | ApiKey::EndQuorumEpoch
         | ApiKey::DescribeQuorum
+        | ApiKey::DescribeLogEnds
         | ApiKey::Envelope => return None,
         ApiKey::OffsetDelete => return Some(2),
         ApiKey::CreateDelegationToken

@@ -88,7 +88,7 @@ pub(crate) struct RequestContext {
     /// Queries to other partition leaders for pending requests, sent in this step.
     pub end_offset_requests: VecDeque<EndOffsetsRequest>,
     /// The shard's latest report of its corrupt and lost replicas.
-    pub corruption: String,
+    pub corruption: Vec<ottla_shard::CorruptReplica>,
     /// The number of repairs of this node's metadata log since the start.
     pub metadata_repairs: u64,
     /// Client requests for a remote controller, forwarded in this step.
@@ -161,7 +161,7 @@ impl RequestContext {
             requests: VecDeque::new(),
             raft: VecDeque::new(),
             end_offset_requests: VecDeque::new(),
-            corruption: String::new(),
+            corruption: Vec::new(),
             metadata_repairs: 0,
             forwarded: Forwarding::default(),
             store_checks: StoreChecks::default(),

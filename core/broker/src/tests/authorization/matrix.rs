@@ -195,6 +195,7 @@ fn audited_request_outlives_its_connection() {
         UnregisterBroker,
         CreateAcls,
         DeleteRecords,
+        AcceptLoss,
         DeleteGroups,
         OffsetDelete,
         AlterShareGroupOffsets,

@@ -4,8 +4,8 @@
 //! - `completion`: it is elected before it has caught up with any leader since it opened its log.
 //! - `replacement`: it is lost, and its files may still be the best copy.
 //!
-//! Both probe the other replicas for the ends of their logs, with a Fetch that any replica serves
-//! ([`LOG_END_PROBE`]). This file sends those fetches, one at a time to each node. A comparison
+//! Both probe the other replicas for the ends of their logs, with DescribeLogEnds. This file sends
+//! the probes and the fetches, with one request of each kind in flight to each node. A comparison
 //! advances when its partition settles, and starts again in each leader epoch.
 
 mod completion;
@@ -35,9 +35,16 @@ pub(crate) struct Comparisons {
     /// The number of comparisons that have started.
     started: u64,
     /// The requests that wait for the next fetch to each node.
-    queued: BTreeMap<NodeId, BTreeMap<u32, Request>>,
+    queued: BTreeMap<(NodeId, Kind), BTreeMap<u32, Request>>,
     /// The number and the requests of the fetch in flight to each node.
-    in_flight: BTreeMap<NodeId, (u64, Vec<(u32, Request)>)>,
+    in_flight: BTreeMap<(NodeId, Kind), (u64, Vec<(u32, Request)>)>,
+}
+
+/// Probes and fetches use different APIs, so they cannot share a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Probe,
+    Fetch,
 }
 
 /// One partition of a fetch.
@@ -146,7 +153,14 @@ impl Comparisons {
                 comparison: comparison.number,
                 position,
             };
-            self.queued.entry(node).or_default().insert(slot, request);
+            let kind = match position.last_epoch {
+                LOG_END_PROBE => Kind::Probe,
+                _ => Kind::Fetch,
+            };
+            self.queued
+                .entry((node, kind))
+                .or_default()
+                .insert(slot, request);
         }
         // No event tells a partition that a broker is unfenced, so the comparison polls.
         let next = view.now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
@@ -203,13 +217,14 @@ impl Comparisons {
     /// Sends one slice of the queued requests to a node that has no fetch in flight.
     pub fn send_some(&mut self, operations: &mut Operations, fx: &mut ShardEffects) {
         let mut nodes = self.queued.iter_mut();
-        let Some((&node, queued)) = nodes.find(|(it, _)| !self.in_flight.contains_key(it)) else {
+        let Some((&(node, kind), queued)) = nodes.find(|(it, _)| !self.in_flight.contains_key(it))
+        else {
             return;
         };
         let slice = std::iter::from_fn(|| queued.pop_first());
         let mut requests: Vec<(u32, Request)> = slice.take(limits::SLICE.of(fx.switch())).collect();
         if queued.is_empty() {
-            self.queued.remove(&node);
+            self.queued.remove(&(node, kind));
         }
         fx.spend(Spend::Partitions, requests.len());
         requests.retain(|(slot, request)| {
@@ -230,27 +245,33 @@ impl Comparisons {
             wanted: requests.iter().map(|(_, it)| it.position).collect(),
             forgotten: BTreeSet::new(),
         }));
-        self.in_flight.insert(node, (number, requests));
+        self.in_flight.insert((node, kind), (number, requests));
     }
 
     /// Whether the fetch with this number belongs to the comparisons.
     pub fn awaits(&self, node: NodeId, number: u64) -> bool {
-        self.in_flight.get(&node).is_some_and(|it| it.0 == number)
+        self.kind_of(node, number).is_some()
+    }
+
+    fn kind_of(&self, node: NodeId, number: u64) -> Option<Kind> {
+        let is_its = |kind: &Kind| {
+            let round = self.in_flight.get(&(node, *kind));
+            round.is_some_and(|(sent, _)| *sent == number)
+        };
+        [Kind::Probe, Kind::Fetch].into_iter().find(is_its)
     }
 
     /// Handles a node's response, or `None` if it is unreachable.
     pub fn on_response(
         &mut self,
         now: Now,
-        node: NodeId,
+        (node, number): (NodeId, u64),
         fetched: Option<Vec<Fetched>>,
         partitions: &mut Partitions,
         fx: &mut ShardEffects,
     ) {
-        let (_, requests) = self
-            .in_flight
-            .remove(&node)
-            .expect("the fetch is in flight");
+        let kind = self.kind_of(node, number).expect("the round is in flight");
+        let (_, requests) = self.in_flight.remove(&(node, kind)).unwrap_or_default();
         for (slot, request) in requests {
             let comparison = self.by_slot.get_mut(&slot).filter(|it| {
                 it.number == request.comparison && partitions.is_current(slot, it.generation)
@@ -259,15 +280,12 @@ impl Comparisons {
                 continue;
             };
             let FetchPosition {
-                from,
-                partition,
-                last_epoch,
-                ..
+                from, partition, ..
             } = request.position;
             let peer = comparison.peers.get_mut(&node).expect("the peer was asked");
             peer.is_busy = false;
             peer.probe_at = now.mono.after_ms(limits::REPLICATION_BACKOFF_MS);
-            if last_epoch == LOG_END_PROBE {
+            if kind == Kind::Probe || comparison.purpose == Purpose::Replacement {
                 let mut parts = fetched.iter().flatten();
                 peer.response = Response::of(parts.find(|it| it.partition == partition));
             } else {
@@ -290,6 +308,12 @@ impl Comparison {
             last_epoch: LOG_END_PROBE,
             log_start: log.map_or(Offset(0), Log::start_offset),
         };
+        // A leader without DescribeLogEnds shows its open log by the error for this fetch.
+        let beyond_end = FetchPosition {
+            from: Offset(i64::MAX),
+            last_epoch: LeaderEpoch::NONE,
+            ..position
+        };
         for (node, peer) in &mut self.peers {
             let is_running = view.image.broker(*node).is_some_and(|it| !it.fenced);
             let is_known = matches!(peer.response, Response::Log(_)) && !self.is_stuck;
@@ -297,7 +321,9 @@ impl Comparison {
                 peer.response = Response::None;
             } else if !is_known && !peer.is_busy && peer.probe_at <= view.now.mono {
                 peer.is_busy = true;
-                requests.push((*node, position));
+                let needs_fetch =
+                    self.purpose == Purpose::Replacement && peer.response == Response::Unsupported;
+                requests.push((*node, if needs_fetch { beyond_end } else { position }));
             }
         }
     }

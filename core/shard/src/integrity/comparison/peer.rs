@@ -9,9 +9,6 @@ use super::ComparisonView;
 use crate::partition::placement::assigned_dir;
 use crate::{Fetched, limits};
 
-/// The feature of the brokers that support comparisons, which are those of Ottla 0.3.0 and later.
-const COMPARING_FEATURE: &str = "ottla.topic.durability";
-
 /// One other replica.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ProbedPeer {
@@ -29,10 +26,12 @@ pub(super) enum Response {
     /// There was none, or one of the two nodes has older metadata.
     #[default]
     None,
-    /// It has no open log, or is a follower that does not support comparisons.
+    /// It has no open log.
     Unavailable,
-    /// It is a leader with an open log that does not support comparisons.
+    /// Its node has no DescribeLogEnds, like those of Kafka.
     Unsupported,
+    /// Such a node has rejected a fetch beyond its end, so it leads with an open log.
+    Leads,
     Log(PeerLog),
 }
 
@@ -54,8 +53,9 @@ impl Response {
             (Some(ErrorCode::UnknownLeaderEpoch | ErrorCode::FencedLeaderEpoch), _) => {
                 Response::None
             }
-            (None | Some(ErrorCode::OffsetOutOfRange), _) => Response::Unsupported,
-            (Some(_), _) => Response::Unavailable,
+            (Some(ErrorCode::OffsetOutOfRange), _) => Response::Leads,
+            (Some(ErrorCode::UnsupportedVersion), _) => Response::Unsupported,
+            _ => Response::Unavailable,
         }
     }
 }
@@ -68,10 +68,6 @@ impl ProbedPeer {
             return PeerState::Absent;
         };
         let is_lost = assigned_dir(&partition.metadata, node) == Some(Metadata::LOST);
-        let can_compare = broker
-            .features
-            .iter()
-            .any(|it| it.name == COMPARING_FEATURE);
         let grace_ms = match broker.fenced {
             true if view.dirs.was_clean() => 0,
             true => limits::FENCED_REPLICA_WAIT_MS,
@@ -86,7 +82,8 @@ impl ProbedPeer {
                 PeerState::Log(log)
             }
             Response::None if view.now.mono < since.after_ms(grace_ms) => PeerState::Expected,
-            _ if is_lost || !can_compare => PeerState::Absent,
+            Response::Unsupported => PeerState::Absent,
+            _ if is_lost => PeerState::Absent,
             _ => PeerState::Silent,
         }
     }

@@ -19,8 +19,8 @@ impl Comparison {
     pub(super) fn check_leader(&self, view: &ComparisonView<'_>) -> Option<Verdict> {
         let has_log = match self.peers.get(&view.partition.metadata.leader)?.response {
             Response::Log(log) => log.unconfirmed_end.is_none(),
-            Response::Unsupported => true,
-            Response::None | Response::Unavailable => false,
+            Response::Leads => true,
+            Response::None | Response::Unavailable | Response::Unsupported => false,
         };
         has_log.then_some(Verdict::Replaceable)
     }

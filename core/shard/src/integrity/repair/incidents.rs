@@ -8,11 +8,13 @@
 //! | open | the corrupt records are deleted or readable again, or the replica is removed | (none) |
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use ottla_machine::{Emit, Inspect, Level, Name, Time, sometimes};
+use ottla_protocol::repair::CorruptionState;
 
 use crate::partition::Partition;
-use crate::{PartitionId, ShardEffects, ShardReply, limits};
+use crate::{CorruptReplica, PartitionId, ShardEffects, ShardReply, limits};
 
 /// The most drastic measure of an incident, which its last message names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +32,8 @@ pub(super) enum Remedy {
 #[derive(Clone, Debug)]
 pub(super) struct Incident {
     name: Name,
+    topic: Arc<str>,
+    index: i32,
     why: String,
     /// Whether the node has no means to repair it now.
     pub needs_operator: bool,
@@ -55,7 +59,7 @@ pub(super) struct Incidents {
     patched: u64,
     replaced: u64,
     /// The report that the owner has.
-    published: String,
+    published: Vec<CorruptReplica>,
 }
 
 impl Incidents {
@@ -70,6 +74,8 @@ impl Incidents {
             self.found += 1;
             Incident {
                 name: partition.dir_name.clone(),
+                topic: partition.topic.clone(),
+                index: partition.id.index,
                 why: why[..why.floor_char_boundary(limits::REPORTED_REASON_BYTES)].to_owned(),
                 needs_operator: partition.is_damaged() && !partition.is_replicated(),
                 remedy: Remedy::None,
@@ -118,11 +124,20 @@ impl Incidents {
                 .values()
                 .filter(move |it| it.needs_operator == wanted)
         };
-        let all = (open(true).map(|it| ("unrepairable", it)))
-            .chain(open(false).map(|it| ("repairing", it)))
-            .chain(self.repaired.iter().map(|it| ("repaired", it)));
-        let lines = all.map(|(state, it)| format!("{state} {} {}", it.name, it.why));
-        let report = Vec::from_iter(lines.take(limits::REPORTED_INCIDENTS)).join("\n");
+        let all = (open(true).map(|it| (CorruptionState::Unrepairable, it)))
+            .chain(open(false).map(|it| (CorruptionState::Repairing, it)))
+            .chain(
+                self.repaired
+                    .iter()
+                    .map(|it| (CorruptionState::Repaired, it)),
+            );
+        let replicas = all.map(|(state, it)| CorruptReplica {
+            topic: it.topic.clone(),
+            index: it.index,
+            state,
+            reason: it.why.clone(),
+        });
+        let report = Vec::from_iter(replicas.take(limits::REPORTED_INCIDENTS));
         if self.published != report {
             self.published.clone_from(&report);
             fx.reply(ShardReply::Corruption(report));
