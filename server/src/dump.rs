@@ -89,7 +89,10 @@ impl FileType {
             FileName::Snapshot(_) => FileType::Producers,
             FileName::Epochs => FileType::Epochs,
             FileName::PartitionMetadata => FileType::PartitionMetadata,
-            FileName::Unconfirmed(_) | FileName::Unreplayed(_) | FileName::Guessed(_) => {
+            FileName::Unconfirmed(_)
+            | FileName::Unreplayed(_)
+            | FileName::Guessed(_)
+            | FileName::Unchained(_) => {
                 return None;
             }
             FileName::Orphan | FileName::Unknown => match name {

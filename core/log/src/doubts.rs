@@ -212,7 +212,7 @@ impl Log {
         }
     }
 
-    fn write_marker(&mut self, marker: Name) {
+    pub(crate) fn write_marker(&mut self, marker: Name) {
         self.doubts.stale_markers.retain(|it| *it != marker);
         self.rewrites.push(Purpose::Marker, marker, Vec::new());
     }

@@ -8,6 +8,7 @@
 //! | `open` | Opening a directory, and crash recovery |
 //! | `verifier`, `header_repair` | Deciding which batches are intact, and restoring their headers |
 //! | `doubts`, `filler` | What a log with holes cannot tell, and what replaces records that are given up |
+//! | `chain` | Telling a lost segment from a gap |
 //! | `inventory` | A description of the durable data, with which opening detects losses |
 //! | `append` | Validating produced batches, writing them, and rolling segments |
 //! | `read` | Lookups by offset and by time, and the cache of recent batches |
@@ -39,6 +40,7 @@
 #![forbid(unsafe_code)]
 
 mod append;
+mod chain;
 mod check;
 pub mod checkpoint;
 mod compaction;
@@ -69,6 +71,7 @@ mod tiered;
 mod transactions;
 mod verifier;
 
+pub use chain::Chain;
 pub use compaction::ALL_DIRTY;
 pub use compaction::filter::{Chunk, Deletions, Filtered, Filtering, Mapped, Mapping};
 pub use config::LogConfig;

@@ -86,6 +86,8 @@ pub struct Log {
     /// See [`Log::set_replicated`].
     pub(crate) is_replicated: bool,
     pub(crate) doubts: Doubts,
+    /// See [`crate::inventory::Inventory::unchained_to`].
+    pub(crate) unchained_to: Offset,
 }
 
 impl Log {
@@ -148,6 +150,7 @@ impl Log {
             pins: Pins::NONE,
             is_replicated: false,
             doubts: Doubts::default(),
+            unchained_to: Offset(0),
         };
         match start {
             Start::Absent => log.phase = LogPhase::Open,

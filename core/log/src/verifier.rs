@@ -30,6 +30,7 @@ pub(crate) const MISPLACED: &str = "the batch's offsets are out of order or out 
 pub(crate) const MISSING: &str = "the file is missing";
 pub(crate) const TRUNCATED: &str = "the file has been truncated";
 pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is wrong";
+pub(crate) const LOWERED_EPOCH: &str = "the batch's leader epoch is too low";
 const FUTURE_EPOCH: &str = "the batch's leader epoch is above the partition's";
 const CRC_MISMATCH: &str = "CRC mismatch";
 const UNOPENED: &str = "the file cannot be opened";
@@ -53,6 +54,16 @@ pub struct CorruptRange {
 }
 
 impl CorruptRange {
+    /// The offsets that are missing after a segment of `size` bytes. They count as one more byte,
+    /// so that the file stays too short until they are filled.
+    pub(crate) fn after(size: u64, offsets: Range<Offset>) -> CorruptRange {
+        CorruptRange {
+            bytes: size..size + 1,
+            offsets,
+            why: TRUNCATED,
+        }
+    }
+
     /// The size in bytes.
     pub fn size(&self) -> u64 {
         self.bytes.end - self.bytes.start
@@ -84,6 +95,9 @@ pub struct Expectations {
     pub epochs: Option<Vec<(LeaderEpoch, Offset)>>,
     /// The offset from which `epochs` may be incomplete. Only neighbors contradict a later batch.
     pub epochs_end: Offset,
+    /// Epochs whose records may never have been written. They apply to a batch only if its successor
+    /// matches them, because an epoch has one history.
+    pub later_epochs: Vec<(LeaderEpoch, Offset)>,
     /// The partition's current leader epoch, which contradicts a higher one that nothing confirms.
     pub current_epoch: Option<LeaderEpoch>,
 }
@@ -100,6 +114,7 @@ impl Expectations {
             boundary: None,
             epochs: None,
             epochs_end: Offset(i64::MAX),
+            later_epochs: Vec::new(),
             current_epoch: None,
         }
     }
@@ -335,6 +350,11 @@ impl Verifier {
         first.map_or(self.position, |it| it.bytes.start)
     }
 
+    /// The offset after the last intact batch.
+    pub(crate) fn next_offset(&self) -> Offset {
+        Offset(self.least)
+    }
+
     /// The reason for the first corruption, if there is any.
     pub fn corruption(&self) -> Option<&'static str> {
         self.found.first().or(self.open.as_ref()).map(|it| it.why)
@@ -405,7 +425,7 @@ impl Verifier {
         };
         let epoch = header.partition_leader_epoch;
         let keeps_epoch = self.epochs.is_none() || self.previous_epoch == Some(epoch);
-        if has_right_crc && fits && is_expected && keeps_epoch {
+        if has_right_crc && fits && is_expected && keeps_epoch && !self.may_be_lowered(&header) {
             return Verdict::Intact(batch);
         }
         // Any other case depends on the next header, if that can be read.
@@ -428,13 +448,35 @@ impl Verifier {
         if !fits || !is_expected && !self.can_follow_gap(&offsets, next, is_last) {
             return Verdict::CorruptBatch(MISPLACED, header);
         }
-        match self.has_wrong_epoch(&header, next) {
-            true => Verdict::CorruptBatch(WRONG_EPOCH, header),
-            false if self.has_future_epoch(&header, next) => {
-                Verdict::CorruptBatch(FUTURE_EPOCH, header)
-            }
-            false => Verdict::Intact(batch),
+        match self.epoch_defect(&header, next) {
+            Some(why) => Verdict::CorruptBatch(why, header),
+            None => Verdict::Intact(batch),
         }
+    }
+
+    fn epoch_defect(&self, header: &Header, next: Option<Header>) -> Option<&'static str> {
+        let later = &self.expects.later_epochs;
+        let confirms =
+            |it: Header| epoch_at(later, Offset(it.base_offset)).0 == it.partition_leader_epoch;
+        if self.may_be_lowered(header) && next.is_some_and(confirms) {
+            Some(LOWERED_EPOCH)
+        } else if self.has_wrong_epoch(header, next) {
+            Some(WRONG_EPOCH)
+        } else {
+            self.has_future_epoch(header, next).then_some(FUTURE_EPOCH)
+        }
+    }
+
+    /// Whether the batch's epoch is below that of [`Expectations::later_epochs`]. A predecessor with
+    /// the same epoch outweighs those, except where one of them starts.
+    fn may_be_lowered(&self, header: &Header) -> bool {
+        let later = &self.expects.later_epochs;
+        let base = Offset(header.base_offset);
+        let epoch = header.partition_leader_epoch;
+        let starts_epoch = || later.iter().any(|(_, start)| *start == base);
+        let listed = epoch_at(later, base);
+        let is_below = listed != LeaderEpoch::NONE && epoch < listed.0;
+        is_below && (self.previous_epoch != Some(epoch) || starts_epoch())
     }
 
     /// Whether a batch that does not continue the last intact one has the right base offset.
@@ -488,7 +530,11 @@ impl Verifier {
 
     fn expected_epoch(&self, header: &Header) -> LeaderEpoch {
         match (&self.epochs, Offset(header.base_offset)) {
-            (Some(epochs), base) if base < self.expects.epochs_end => epochs.at(base),
+            (Some(epochs), base) if base < self.expects.epochs_end => match epochs.at(base) {
+                // The epochs start at the log start offset, which may be inside the first batch.
+                LeaderEpoch::NONE => epochs.at(Offset(header.last_offset())),
+                epoch => epoch,
+            },
             _ => LeaderEpoch::NONE,
         }
     }
@@ -557,6 +603,12 @@ impl Verifier {
             }
         }
     }
+}
+
+/// The last of these epochs that starts at or before `offset`.
+pub(crate) fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
+    let started = epochs.iter().rfind(|(_, start)| *start <= offset);
+    started.map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch)
 }
 
 /// Undoes a flipped bit that makes the batch at the start of `bytes` cover its successors.

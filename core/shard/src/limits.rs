@@ -294,7 +294,11 @@ pub const REMOTE_RANGE_BATCHES: usize = STEP_RECORDS / 2;
 /// of a log whose loss in a crash only other replicas can reveal. Each save takes two syncs.
 pub const INVENTORY_DELAY_MS: i64 = 500;
 
-/// The average rate at which a large inventory is rewritten. 500 ms suffice for 1,000 short logs.
+/// The size up to which a save replaces the inventory instead of appending to it. One page costs no
+/// more than an append, and replacing it also removes any corruption.
+pub const SMALL_INVENTORY_BYTES: Limit = Limit::new("bytes of a small inventory", 4096, 1);
+
+/// The average rate at which the inventory is written. 500 ms suffice for 1,000 short logs.
 pub const INVENTORY_BYTES_PER_MS: usize = 256;
 
 /// The least spare space of a log directory. Snapshots and the metadata log compete with the

@@ -15,7 +15,7 @@ use std::path::Path;
 use ottla_journal::Run;
 use ottla_log::files::FileName;
 use ottla_log::inventory::Inventory;
-use ottla_log::{CorruptRange, Expectations};
+use ottla_log::{Chain, CorruptRange, Expectations};
 use ottla_machine::Offset;
 use ottla_record::{ABORT, Batch, control_kind};
 
@@ -52,6 +52,14 @@ impl Expected<'_> {
             true => Offset(i64::MAX),
             false => self.recovery_point.max(self.inventory.end),
         }
+    }
+
+    /// Whether a gap between two segments is a loss.
+    fn is_lost(&self, gap: Range<Offset>) -> bool {
+        let chain = Chain::new(self.log_start, self.inventory.unchained_to);
+        // Kafka may have written the later segments, and crashed before it outdated the inventory.
+        let is_listed = gap.end <= self.inventory.end;
+        self.compacted_to <= gap.start || is_listed && chain.is_break(gap)
     }
 }
 
@@ -183,7 +191,7 @@ impl LogCheck<'_> {
         let dir = self.root.join(self.name);
         let is_short = is_trusted && summary.is_truncated(&dir, base.0, segment.len);
         if let Some(next) = next.filter(|next| self.end() < *next && !self.is_truncated) {
-            if is_short || self.known.compacted_to <= self.end() {
+            if is_short || self.known.is_lost(self.end()..next) {
                 let why = "the segment ends before them, and the next one starts after them";
                 self.on_missing(&file, None, self.end()..next, why);
                 summary.is_corrupt = true;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use ottla_log::checkpoint::{Offsets, RECOVERY_POINTS, parse_offsets};
-use ottla_log::inventory::{FILE, InventoryEntry, InventoryFile};
+use ottla_log::inventory::{FILE, Inventory, InventoryEntry, InventoryFile};
 use ottla_machine::Offset;
 
 use super::findings::Findings;
@@ -49,6 +49,7 @@ impl Recorded {
         let entry = entry.unwrap_or_else(|| InventoryEntry {
             log_start: offset(&self.log_starts),
             cleaned: offset(&self.cleaned),
+            log: Inventory::foreign(),
             ..InventoryEntry::default()
         });
         (offset(&self.recovery_points), entry)

@@ -151,21 +151,7 @@ impl World {
         }
         self.record_loss(id, Lost::Suspected);
         self.record_damage(id, &before);
-        let log = &self.observer.partitions[&partition].log;
-        let left = log.intact(self.view(id).media);
-        let mut lost = log
-            .intact(&before)
-            .into_iter()
-            .filter(|it| !left.contains(it));
-        // The inventory lists a segment before the log rolls, but omits those under compaction.
-        let entry = on_disk::inventory_entry(&before.durable_image(), &dir);
-        let is_omitted = |at: &i64| entry.as_ref().is_none_or(|it| *at < it.log.end.0);
-        let may_look_compacted = corruption.is_traceless && self.is_compacted(partition);
-        let gap = lost
-            .next()
-            .filter(|at| may_look_compacted && is_omitted(at));
         if let Some(loss) = &mut self.observer.losses[index(id)] {
-            loss.unlisted_gap = gap;
             loss.of_replica = Some(partition);
             loss.is_unlisted = corruption.is_unlisted;
             loss.is_traceless = corruption.is_traceless;
@@ -189,36 +175,6 @@ impl World {
         if let Some(truth) = self.observer.partitions.get_mut(&partition) {
             truth.missed_below = truth.log.end();
         }
-    }
-
-    /// Stops checking if the node has opened a compacted log that a fault has left with a gap, and
-    /// lacks the evidence to tell that from compaction.
-    pub(super) fn check_unlisted_gap(&mut self, id: NodeId) {
-        let loss = self.observer.losses[index(id)];
-        let Some((partition, gap)) = loss.and_then(|it| it.of_replica.zip(it.unlisted_gap)) else {
-            return;
-        };
-        let view = self.view(id);
-        let replica = view.broker.and_then(|it| it.replica(partition.id()));
-        let log = replica
-            .filter(|it| it.is_open())
-            .and_then(|it| it.replica());
-        let Some(log) = log.map(|it| it.log()) else {
-            return;
-        };
-        if loss.is_some_and(|it| it.life == view.life) {
-            // The process still knows the segment.
-            return;
-        }
-        let gap = Offset(gap);
-        let is_inside = (log.local_start()..log.assigned()).contains(&gap);
-        if is_inside && !log.holes().any(|it| it.contains(&gap)) {
-            self.stop_observing("a compacted log lost a segment that its inventory omitted");
-        }
-        self.observer.losses[index(id)] = loss.map(|it| Loss {
-            unlisted_gap: None,
-            ..it
-        });
     }
 
     pub(super) fn intact_batches(&self, partition: Partition) -> BTreeSet<i64> {

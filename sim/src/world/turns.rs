@@ -284,7 +284,6 @@ impl World {
     }
 
     fn observe(&mut self, id: NodeId, replicas: &[ReplicaState], followers: &[FollowerState]) {
-        self.check_unlisted_gap(id);
         if !self.is_tolerated() {
             return;
         }

@@ -48,9 +48,13 @@ pub fn files(bytes: &[u8]) {
 
 /// Adds the magic and the checksum, which a fuzzer would never guess.
 fn inventory(body: &[u8]) {
-    let mut bytes = [b"OTI1", body].concat();
-    bytes.extend(ottla_record::crc32c(&bytes).to_be_bytes());
-    if let Ok(file) = InventoryFile::parse(&bytes) {
-        assert_eq!(InventoryFile::parse(&file.print()).ok(), Some(file));
+    let with_crc = |bytes: &[u8]| [bytes, &ottla_record::crc32c(bytes).to_be_bytes()].concat();
+    let section = with_crc(body);
+    let header = InventoryFile::header((InventoryFile::header(0).len() + section.len()) as u64);
+    let old = with_crc(&[b"OTI1", body].concat());
+    for bytes in [old, [header, section].concat()] {
+        if let Ok(file) = InventoryFile::parse(&bytes) {
+            assert_eq!(InventoryFile::parse(&file.print()).ok(), Some(file));
+        }
     }
 }

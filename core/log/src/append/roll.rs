@@ -11,6 +11,7 @@ use ottla_machine::{Dir, DiskOp, Emit, File, Level, Mode, Offset, plant, sometim
 
 use crate::append::Tail;
 use crate::append::writer::{Unsynced, WriteStep};
+use crate::chain::is_wide;
 use crate::checkpoint::print_partition_metadata;
 use crate::disk::DirectoryState;
 use crate::disk::file_names::{PARTITION_METADATA, fixed, name};
@@ -108,11 +109,12 @@ impl Log {
         let text = format!("rolling a new segment at offset {base}");
         self.note(Level::Debug, &text, fx);
         self.writer.step = WriteStep::Rolling;
-        let is_listed_first = self.could_hide_lost_segment();
+        let is_listed_first = self.must_list_first_segment();
+        // Recovery could not tell that a crash had caused so wide a gap.
+        let is_synced_first = is_listed_first || is_wide(self.flushed..Offset(base));
         let unsynced = self.writer.unsynced.iter().find(|u| u.to > self.flushed);
-        if let Some(unsynced) = unsynced.copied().filter(|_| is_listed_first) {
-            sometimes!(fx, "a compacted log was synced before it rolled");
-            // Recovery could not tell that a crash had caused a gap here.
+        if let Some(unsynced) = unsynced.copied().filter(|_| is_synced_first) {
+            sometimes!(fx, "a log was synced before it rolled");
             let (op, to) = match unsynced.named {
                 true => (DiskOp::Sync(unsynced.file), unsynced.to),
                 // Its records are not flushed until its name is. The roll then starts again.
@@ -120,7 +122,7 @@ impl Log {
             };
             return self.ops.issue(PendingOp::Sealed { base, to }, op, fx);
         }
-        if is_listed_first && self.is_active_unlisted() {
+        if self.roll_needs_inventory() {
             self.writer.step = WriteStep::Listing(base);
             return;
         }
@@ -154,6 +156,11 @@ impl Log {
             let purpose = Purpose::Snapshot(base);
             let name = name(base, "snapshot");
             self.rewrites.push(purpose, name, snapshot);
+        }
+        let end = self.active().map_or(Offset(base), |it| it.end);
+        if self.chain().is_break(end..Offset(base)) {
+            // The leader's next batch is so wide that no index can span it and the gap before it.
+            self.unchain_to(Offset(base));
         }
         self.segments.insert(base, Segment::empty(base, file));
         // Skip any offset gap in the leader's log. A follower's segment can also start below the

@@ -7,7 +7,7 @@
 //! Idle -> CreatingDirectory -> Idle     durably create the directory and partition.metadata
 //! Idle -> Clearing -> Idle              remove the active segment's stale index files
 //! Idle -> Rolling -> Idle               create the next segment's file
-//! Rolling -> Listing -> Rolling         wait until the inventory lists the active segment
+//! Rolling -> Listing -> Rolling         wait until the inventory lists the first segment
 //! Idle -> Allocating -> Idle            preallocate space for the write
 //! Idle -> Writing -> Idle               write the batches
 //! Writing -Full-> Truncating -> Idle    undo the appends, truncate the file to the written size
@@ -158,7 +158,7 @@ impl Log {
         }
         if let WriteStep::Listing(base) = self.writer.step {
             // The owner stores no inventory for a closing log.
-            if self.is_replicated && self.must_list_first_segment() && self.is_active_unlisted() {
+            if self.is_replicated && self.roll_needs_inventory() {
                 return self.on_out_of_resources(fx, out);
             }
             return self.create_segment(base, fx);

@@ -133,6 +133,8 @@ pub(crate) struct Compaction {
     group: Option<Group>,
     /// The offset at which the next group starts.
     next: i64,
+    /// The base offset of the last segment that follows a gap after one of the groups so far, or 0.
+    gap_end: Offset,
     /// The files to remove, in order.
     to_remove: VecDeque<Name>,
     work: Option<LogJob>,
@@ -300,6 +302,7 @@ impl Compaction {
         self.release_readers(log);
         if let Some(upto) = upto {
             log.compaction.cleaned = upto;
+            log.extend_chain(self.gap_end, upto);
             log.compaction.tombstones = self.tombstones_left(log);
             log.compaction.removed_tombstones = self.is_for_tombstones;
         }

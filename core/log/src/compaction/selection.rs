@@ -218,6 +218,7 @@ impl Log {
             source: None,
             group: None,
             next: i64::MIN,
+            gap_end: Offset(0),
             to_remove: VecDeque::new(),
             work: None,
             waiting_readers: BTreeSet::new(),

@@ -83,6 +83,7 @@ impl Compaction {
             return self.end(log, Some(Offset(upto)));
         };
         if bytes == 0 {
+            self.gap_end = self.gap_end.max(gap_end(log, &bases, Offset(first)));
             let next = bases.last().map_or(first, |last| last + 1);
             return self.group_from(log, next, fx);
         }
@@ -156,6 +157,11 @@ impl Compaction {
 
     /// Moves on to the next segment after one has been read completely.
     pub(super) fn on_source_read(&mut self, log: &mut Log, source: Source, fx: &mut impl Emit) {
+        let gap = Offset(source.expected)..Offset(source.end);
+        if log.chain().is_break(gap) {
+            // A merge would turn the break into an ordinary gap.
+            return self.abort_on_corruption(log, "it ends before the next one begins", fx);
+        }
         log.close(source.file, fx);
         self.source = None;
         let Some(group) = &self.group else {
@@ -170,6 +176,8 @@ impl Compaction {
 
     /// Starts the swap of a completely filtered group, unless nothing changed.
     pub(super) fn on_group_read(&mut self, log: &mut Log, fx: &mut impl Emit) {
+        let group = self.group.as_ref().expect("a filtered source has a group");
+        self.gap_end = self.gap_end.max(gap_end(log, &group.bases, group.made.end));
         let alone = |group: &mut Group| !group.changed && group.bases.len() == 1;
         let Some(group) = self.group.take_if(alone) else {
             let group = self.group.as_ref().expect("a filtered source has a group");
@@ -321,4 +329,11 @@ impl Compaction {
         let op = DiskOp::Write { file, at, bytes };
         log.ops.issue(PendingOp::Cleaning, op, fx);
     }
+}
+
+/// The base offset of the segment after a group whose batches end at `end`, if it follows a gap.
+/// Otherwise 0.
+fn gap_end(log: &Log, bases: &[i64], end: Offset) -> Offset {
+    let next = (bases.last()).and_then(|last| log.next_segment_base(Offset(*last)));
+    next.filter(|it| end < *it).unwrap_or_default()
 }

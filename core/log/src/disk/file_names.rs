@@ -28,6 +28,8 @@ pub enum FileName {
     Unreplayed(i64),
     /// `.guessed`: recovery has guessed the leader epochs of a hole beyond this offset.
     Guessed(i64),
+    /// `.unchained`: the segments up to this base offset may follow gaps that Kafka has left.
+    Unchained(i64),
     /// An abandoned or unfinished file: `*.deleted`, `*.cleaned`, `*.tmp`, or the `*.swap` of an
     /// index that can be rebuilt.
     Orphan,
@@ -41,6 +43,7 @@ pub enum FileName {
 
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+pub(crate) const UNCHAINED: &str = "unchained";
 pub(crate) const UNCONFIRMED: &str = "unconfirmed";
 pub(crate) const GUESSED: &str = "guessed";
 pub(crate) const UNREPLAYED: &str = "unreplayed";
@@ -50,7 +53,7 @@ impl FileName {
     pub fn is_marker(self) -> bool {
         matches!(
             self,
-            Self::Unconfirmed(_) | Self::Unreplayed(_) | Self::Guessed(_)
+            Self::Unconfirmed(_) | Self::Unreplayed(_) | Self::Guessed(_) | Self::Unchained(_)
         )
     }
 
@@ -81,6 +84,7 @@ impl FileName {
             "log.swap" => FileName::SwappedSegment(offset),
             "txnindex.swap" => FileName::SwappedTransactionIndex(offset),
             "log.cleaned" => FileName::CleanedSegment(offset),
+            UNCHAINED => FileName::Unchained(offset),
             UNCONFIRMED => FileName::Unconfirmed(offset),
             GUESSED => FileName::Guessed(offset),
             UNREPLAYED => FileName::Unreplayed(offset),

@@ -4,6 +4,6 @@ mod offset;
 mod time;
 mod transaction;
 
-pub(crate) use offset::OffsetIndex;
+pub(crate) use offset::{ENTRY as OFFSET_ENTRY, OffsetIndex};
 pub(crate) use time::{TIME_ENTRY, TimeIndex};
 pub(crate) use transaction::{Aborted, AbortedTransactions, ENTRY as ABORTED_ENTRY};

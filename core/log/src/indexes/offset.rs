@@ -7,7 +7,7 @@
 //! - Increasing entries: offsets and positions are strictly increasing.
 
 /// The size of an entry on disk.
-const ENTRY: usize = 8;
+pub(crate) const ENTRY: usize = 8;
 
 /// An in-memory offset index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,14 +1,17 @@
 //! Parses and prints `.ottla_inventory`, which holds the inventories of a log directory's logs and
 //! a checksummed copy of their checkpointed offsets. `FORMAT.md` specifies the bytes.
 //!
+//! The file is a header and a sequence of sections, each with the entries that have changed.
+//!
 //! Invariants:
+//! - No earlier version: a corrupt or missing section invalidates the entire file.
 //! - Round trip: parsing printed output returns the original value.
 //! - Bounded allocation: the parser's allocations are proportional to the length of its input.
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
-use ottla_machine::{CollectBTree, LeaderEpoch, Offset};
+use ottla_machine::{LeaderEpoch, Offset};
 use ottla_record::crc32c;
 
 use super::{Inventory, ListedSegment};
@@ -17,13 +20,28 @@ use crate::checkpoint::BadCheckpoint;
 /// The file's name.
 pub const FILE: &str = ".ottla_inventory";
 
-const MAGIC: &[u8; 4] = b"OTI1";
+const MAGIC: &[u8; 4] = b"OTI2";
+const HEADER_LEN: usize = 16;
+
+/// The magic of releases 0.3.0 and 0.4.0, whose file is one section.
+const OLD_MAGIC: &[u8; 4] = b"OTI1";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Version {
+    Old,
+    Current,
+}
+
+/// A topic name and a partition index.
+type Key = (String, i32);
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InventoryFile {
     /// The CRC-32C of each version of `recovery-point-offset-checkpoint` that may be on disk.
     pub recovery_point_crcs: Vec<u32>,
+    /// Whether it replaces a lost inventory. Otherwise a log without an entry is new or foreign.
+    pub replaces_lost: bool,
     /// The entries by topic name and partition index.
     pub entries: BTreeMap<(String, i32), InventoryEntry>,
 }
@@ -52,12 +70,34 @@ impl InventoryFile {
 
     /// Serializes the file.
     pub fn print(&self) -> Vec<u8> {
+        let section = self.print_section(self.entries.iter());
+        let header = InventoryFile::header((HEADER_LEN + section.len()) as u64);
+        [header, section].concat()
+    }
+
+    /// Serializes the entries with these keys, to be appended to the file.
+    pub fn print_changes<'a>(&self, keys: impl ExactSizeIterator<Item = &'a Key>) -> Vec<u8> {
+        let entry = |key| self.entries.get_key_value(key).expect("the entry exists");
+        self.print_section(keys.map(entry))
+    }
+
+    /// The start of a file whose first `len` bytes are in effect.
+    pub fn header(len: u64) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
+        out.put_u64(len);
+        out.put_u32(crc32c(&out));
+        out
+    }
+
+    fn print_section<'a>(
+        &self,
+        entries: impl ExactSizeIterator<Item = (&'a Key, &'a InventoryEntry)>,
+    ) -> Vec<u8> {
+        let mut out = vec![u8::from(self.replaces_lost)];
         put_list(&mut out, self.recovery_point_crcs.iter(), |out, crc| {
             out.put_u32(*crc);
         });
-        put_list(&mut out, self.entries.iter(), |out, (key, entry)| {
-            let (topic, index) = key;
+        put_list(&mut out, entries, |out, ((topic, index), entry)| {
             put_list(out, topic.bytes(), |out, byte| out.put_u8(byte));
             out.put_i32(*index);
             put_entry(out, entry);
@@ -69,16 +109,32 @@ impl InventoryFile {
     /// Parses the file.
     pub fn parse(bytes: &[u8]) -> Result<InventoryFile, BadCheckpoint> {
         let bad = |why: &str| BadCheckpoint(why.to_owned());
-        let (body, crc) = bytes.split_last_chunk().ok_or(bad("it is too short"))?;
-        if crc32c(body) != u32::from_be_bytes(*crc) {
-            return Err(bad("CRC mismatch"));
+        let (mut rest, version) = match bytes.first_chunk() {
+            Some(MAGIC) => {
+                let sections = sections(bytes).ok_or(bad("its length is wrong"))?;
+                (sections, Version::Current)
+            }
+            Some(OLD_MAGIC) => (bytes, Version::Old),
+            _ => return Err(bad("unknown version")),
+        };
+        let mut file = InventoryFile::default();
+        while !rest.is_empty() {
+            let section = rest;
+            take_section(&mut rest, version, &mut file).ok_or(bad("its entries are malformed"))?;
+            let crc = crc32c(&section[..section.len() - rest.len()]);
+            if rest.try_get_u32().ok() != Some(crc) {
+                return Err(bad("CRC mismatch"));
+            }
         }
-        let mut rest = body.strip_prefix(MAGIC).ok_or(bad("unknown version"))?;
-        match take_file(&mut rest) {
-            Some(file) if rest.is_empty() => Ok(file),
-            _ => Err(bad("its entries are malformed")),
-        }
+        Ok(file)
     }
+}
+
+/// The sections that are in effect. Later bytes belong to an unfinished append.
+fn sections(bytes: &[u8]) -> Option<&[u8]> {
+    let len = bytes.get(MAGIC.len()..)?.try_get_u64().ok()?;
+    let header = InventoryFile::header(len);
+    (bytes.get(..usize::try_from(len).ok()?)?).strip_prefix(&header[..])
 }
 
 fn put_entry(out: &mut Vec<u8>, entry: &InventoryEntry) {
@@ -86,8 +142,8 @@ fn put_entry(out: &mut Vec<u8>, entry: &InventoryEntry) {
     out.put_i64(entry.high_watermark.0);
     out.put_i64(entry.log_start.0);
     out.put_i64(entry.cleaned.0);
-    out.put_u32(0); // the list of nodes, from which release 0.3.0 would choose a leader
     out.put_i64(entry.log.end.0);
+    out.put_i64(entry.log.unchained_to.0);
     put_list(out, entry.log.segments.iter(), |out, segment| {
         out.put_i64(segment.base.0);
         out.put_u64(segment.bytes);
@@ -110,27 +166,36 @@ fn put_list<T>(
     items.for_each(|item| put(out, item));
 }
 
-fn take_file(rest: &mut &[u8]) -> Option<InventoryFile> {
-    let recovery_point_crcs = take_list(rest, |rest| rest.try_get_u32().ok())?;
+fn take_section(rest: &mut &[u8], version: Version, file: &mut InventoryFile) -> Option<()> {
+    match version {
+        Version::Old => *rest = rest.strip_prefix(OLD_MAGIC)?,
+        Version::Current => file.replaces_lost = rest.try_get_u8().ok()? != 0,
+    }
+    file.recovery_point_crcs = take_list(rest, |rest| rest.try_get_u32().ok())?;
     let entries = take_list(rest, |rest| {
         let topic = take_list(rest, |rest| rest.try_get_u8().ok())?;
         let topic = String::from_utf8(topic).ok()?;
         let index = rest.try_get_i32().ok()?;
-        Some(((topic, index), take_entry(rest)?))
+        Some(((topic, index), take_entry(rest, version)?))
     })?;
-    Some(InventoryFile {
-        recovery_point_crcs,
-        entries: entries.into_iter().collect_btree(),
-    })
+    file.entries.extend(entries);
+    Some(())
 }
 
-fn take_entry(rest: &mut &[u8]) -> Option<InventoryEntry> {
+fn take_entry(rest: &mut &[u8], version: Version) -> Option<InventoryEntry> {
     let topic_id = rest.try_get_u128().ok()?.to_be_bytes();
     let high_watermark = take_offset(rest)?;
     let log_start = take_offset(rest)?;
     let cleaned = take_offset(rest)?;
-    let _nodes = take_list(rest, |rest| rest.try_get_i32().ok())?;
+    if version == Version::Old {
+        let _nodes = take_list(rest, |rest| rest.try_get_i32().ok())?;
+    }
     let end = take_offset(rest)?;
+    let unchained_to = match version {
+        // Those releases have not recorded which segments are from Kafka.
+        Version::Old => end,
+        Version::Current => take_offset(rest)?,
+    };
     let segments = take_list(rest, take_segment)?;
     let mut epochs = take_list(rest, |rest| {
         let epoch = LeaderEpoch(rest.try_get_i32().ok()?);
@@ -148,6 +213,7 @@ fn take_entry(rest: &mut &[u8]) -> Option<InventoryEntry> {
             segments,
             epochs,
             later_epochs,
+            unchained_to,
         },
     })
 }
@@ -195,10 +261,12 @@ mod tests {
                 }],
                 epochs: vec![(LeaderEpoch(2), Offset(5))],
                 later_epochs: vec![(LeaderEpoch(4), Offset(80))],
+                unchained_to: Offset(4),
             },
         };
         InventoryFile {
             recovery_point_crcs: vec![crc32c(b"0\n0\n")],
+            replaces_lost: true,
             entries: BTreeMap::from([(("orders".to_owned(), 7), entry)]),
         }
     }
@@ -211,9 +279,30 @@ mod tests {
         assert!(!parsed.is_current(b""));
     }
 
+    /// A later version of that file, and its bytes before and after the append takes effect.
+    fn appended() -> (InventoryFile, Vec<u8>, Vec<u8>) {
+        let mut later = file();
+        for entry in later.entries.values_mut() {
+            entry.log_start = Offset(6);
+        }
+        let before = [file().print(), later.print_changes(later.entries.keys())].concat();
+        let mut after = before.clone();
+        after[..HEADER_LEN].copy_from_slice(&InventoryFile::header(before.len() as u64));
+        (later, before, after)
+    }
+
+    #[test]
+    fn appended_changes_take_effect_with_the_header() {
+        let (later, before, after) = appended();
+        for len in file().print().len()..=before.len() {
+            assert_eq!(InventoryFile::parse(&before[..len]).ok(), Some(file()));
+        }
+        assert_eq!(InventoryFile::parse(&after).ok(), Some(later));
+    }
+
     #[test]
     fn every_flipped_bit_and_every_truncation_is_detected() {
-        let bytes = file().print();
+        let (_, _, bytes) = appended();
         for at in 0..bytes.len() {
             assert!(InventoryFile::parse(&bytes[..at]).is_err());
             for bit in 0..8 {
@@ -226,7 +315,7 @@ mod tests {
 
     #[test]
     fn huge_count_with_a_valid_checksum_allocates_nothing() {
-        let mut bytes = MAGIC.to_vec();
+        let mut bytes = OLD_MAGIC.to_vec();
         bytes.put_u32(u32::MAX);
         bytes.put_u32(crc32c(&bytes));
         assert!(InventoryFile::parse(&bytes).is_err());

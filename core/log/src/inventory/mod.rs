@@ -1,6 +1,7 @@
 //! The inventory of a log: a description of its durable data, which the owner stores outside the
-//! partition directory and passes to the next opening. Kafka's files cannot show that a segment is
-//! missing, or that a batch after the recovery point was durable. `file` has the stored format.
+//! partition directory and passes to the next opening. Kafka's files cannot show that a log has lost
+//! its start or its end, or that a batch after the recovery point was durable. The list of segments
+//! spares recovery from reading them to check [their chain](crate::Chain). `file` has the format.
 //!
 //! Invariants:
 //! - Durable data only: an inventory's end and segments describe only flushed records.
@@ -11,9 +12,8 @@
 //!   lists it. The owner reports that with [`Pins`].
 //! - Lowered before written: an open log that has lost its end writes again only once no stored
 //!   inventory ends beyond it. Recovery would take the new records for durable, and not sync them.
-//! - Listed before sealed: an open compacted log rolls only once every stored inventory has the
-//!   size of its active segment. Nothing else tells the loss of a sealed one from compaction. The
-//!   same holds for a tiered or replicated log until its first segment is listed.
+//! - First segment listed: an open compacted, tiered or replicated log rolls only once every stored
+//!   inventory lists its first segment. No predecessor shows the loss of that one.
 
 mod file;
 
@@ -36,6 +36,9 @@ pub struct Inventory {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The epochs of the later appends. Their records may never have been written.
     pub later_epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The base offset up to which segments may follow gaps, because Kafka or an earlier release has
+    /// written them.
+    pub unchained_to: Offset,
 }
 
 /// A segment that must exist.
@@ -72,8 +75,6 @@ pub struct Pins {
     unchanged_from: Offset,
     /// Recovery would not sync the records below this offset.
     end: Offset,
-    /// Recovery would notice the loss of a segment that ends at or before this offset.
-    listed_to: Offset,
     /// Recovery would notice the loss of an entire segment with this base offset or a lower one.
     last_listed: Offset,
     /// The latest leader epoch and its start offset, if all stored inventories have the same.
@@ -91,7 +92,6 @@ impl Pins {
             kept_from: base,
             unchanged_from: base,
             end: Offset(0),
-            listed_to: base,
             last_listed: base,
             latest_epoch: None,
         }
@@ -101,7 +101,6 @@ impl Pins {
     #[must_use]
     pub fn or_unlisted(self) -> Pins {
         Pins {
-            listed_to: Offset(0),
             last_listed: Offset(-1),
             latest_epoch: None,
             ..self
@@ -129,7 +128,6 @@ impl Pins {
             kept_from: self.kept_from.min(other.kept_from),
             unchanged_from: self.unchanged_from.min(other.unchanged_from),
             end: self.end.max(other.end),
-            listed_to: self.listed_to.min(other.listed_to),
             last_listed: self.last_listed.min(other.last_listed),
             latest_epoch: (self.latest_epoch).filter(|it| Some(*it) == other.latest_epoch),
         }
@@ -145,15 +143,21 @@ impl Pins {
 }
 
 impl Inventory {
+    /// The inventory of a log that Kafka or an earlier release has left without one.
+    pub fn foreign() -> Inventory {
+        Inventory {
+            unchained_to: Offset(i64::MAX),
+            ..Inventory::default()
+        }
+    }
+
     /// The segments that this inventory pins while it is stored.
     pub fn pins(&self) -> Pins {
         let base_of = |it: Option<&ListedSegment>| it.map_or(Offset(i64::MAX), |it| it.base);
-        let inexact = self.segments.last().filter(|it| it.bytes <= 1);
         Pins {
             kept_from: base_of(self.segments.first()),
             unchanged_from: base_of(self.segments.iter().find(|it| it.bytes > 0)),
             end: self.end,
-            listed_to: base_of(inexact).min(self.end),
             last_listed: self.segments.last().map_or(Offset(-1), |it| it.base),
             latest_epoch: self.all_epochs().next_back(),
         }
@@ -189,6 +193,7 @@ impl Log {
             segments: segments.filter_map(|it| self.listed(it)).collect(),
             epochs: epochs[..durable].to_vec(),
             later_epochs: epochs[durable..].to_vec(),
+            unchained_to: self.unchained_to,
         }
     }
 
@@ -239,13 +244,6 @@ impl Log {
         inventory.truncate(end);
     }
 
-    /// Makes a log that has just started to open check its files against a stored inventory.
-    pub fn check_against(&mut self, inventory: Inventory) {
-        if let Some(opening) = &mut self.opening {
-            opening.inventory = inventory;
-        }
-    }
-
     /// Pins further segments, because the owner is about to store an inventory. `pins` also covers
     /// the stored ones.
     pub fn pin(&mut self, pins: Pins) {
@@ -269,7 +267,7 @@ impl Log {
 
     pub(crate) fn write_waits_for_inventory(&self) -> bool {
         let waits = match self.writer.step {
-            WriteStep::Listing(_) => self.is_active_unlisted(),
+            WriteStep::Listing(_) => self.roll_needs_inventory(),
             WriteStep::Idle => self.write_needs_inventory(),
             _ => false,
         };
@@ -302,29 +300,26 @@ impl Log {
         is_unwritten && latest != self.pins.latest_epoch
     }
 
-    /// Whether the loss of a segment that is sealed now could pass for compaction, or for the local
-    /// retention of a tiered log. A listed first segment rules out the latter.
-    pub(crate) fn could_hide_lost_segment(&self) -> bool {
-        self.config.compact || self.must_list_first_segment()
-    }
-
-    /// Whether a roll would leave the first segment unlisted, although it may have another copy.
+    /// Whether a roll would leave the first segment unlisted, although its loss could pass for
+    /// compaction, or for the local retention of a tiered log.
     pub(crate) fn must_list_first_segment(&self) -> bool {
         // A replicated topic may become tiered before the loss is noticed. Its retention does not
         // wait, because a full disk may have no space for an inventory until it has deleted.
         let is_for_retention = self.writer.retention_rolls_at == Some(self.written);
-        let may_have_copy = self.config.tiered || self.is_replicated && !is_for_retention;
-        let first = self.segments.values().find(|it| self.start < it.end);
-        may_have_copy && first.is_some_and(|it| self.pins.last_listed.0 < it.base)
+        let may_hide_loss = self.config.compact || self.is_replicated;
+        let must_list = self.config.tiered || may_hide_loss && !is_for_retention;
+        must_list && (self.first_segment()).is_some_and(|it| self.pins.last_listed.0 < it.base)
     }
 
-    /// Whether only a new inventory would have the size of the flushed active segment.
-    pub(crate) fn is_active_unlisted(&self) -> bool {
+    /// Whether a new inventory would list such a segment.
+    pub(crate) fn roll_needs_inventory(&self) -> bool {
         // A missing segment counts as one byte, and has nothing to lose.
-        let active = self
-            .active()
-            .filter(|it| 1 < it.size && it.end <= self.flushed);
-        active.is_some_and(|it| self.pins.listed_to < it.end && self.listed(it).is_some())
+        let first = self.first_segment().filter(|it| 1 < it.size);
+        self.must_list_first_segment() && first.is_some_and(|it| self.listed(it).is_some())
+    }
+
+    fn first_segment(&self) -> Option<&Segment> {
+        self.segments.values().find(|it| self.start < it.end)
     }
 
     /// Whether a deletion or a compaction waits for a new inventory.

@@ -285,6 +285,7 @@ impl Opening {
             self.log.make_directory(fx);
         }
         self.adopt_doubts(log_start);
+        self.adopt_gaps();
         let tail = self.log.active().map(Tail::of);
         let has_holes = self.log.active().is_some_and(|it| !it.corrupt.is_empty());
         self.log.writer.roll_wanted |= has_holes;

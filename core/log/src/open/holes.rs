@@ -24,62 +24,37 @@ use crate::disk::ops::PendingOp;
 use crate::limits::REPAIR_BYTES;
 use crate::open::segment_scan::{Finding, ScanStep, SegmentScan, TrailingHoles};
 use crate::open::{Opening, OpeningStage};
-use crate::verifier::{TRUNCATED, WRONG_EPOCH};
+use crate::verifier::{LOWERED_EPOCH, TRUNCATED, WRONG_EPOCH, epoch_at};
 use crate::{CorruptRange, Start, repair_header};
-
-/// A follower rolls at its log end offset, unless the leader's gap and next batch exceed the 31 bits
-/// of an index entry. Half of that range is left for the batch.
-const WIDE_GAP: i64 = 1 << 30;
 
 impl Opening {
     /// The offsets that are missing between the current segment and the next one.
-    ///
-    /// Below the recovery point, the inventory shows losses, unless an earlier recovery has marked
-    /// them.
     pub(super) fn gap_after(&self, scanning: &SegmentScan) -> Option<Finding> {
-        let Start::Recover { from, .. } = self.start else {
-            return None;
-        };
-        let from = self.marked_hole.map_or(from, |it| it.min(from));
         let segment = &self.log.segments[&scanning.base];
-        let offsets = segment.end..Offset(*scanning.rest.front()?);
-        // A gap below the log start offset loses nothing.
-        let is_gap = offsets.start.max(self.log_start()) < offsets.end;
-        // The gap may date from a time when the topic was compacted.
-        let is_compacted = offsets.start < self.log.compaction.cleaned
-            || self.log.config.compact && !self.has_rolled_unlisted(&offsets);
-        let is_loss = scanning.validated && is_gap && from < offsets.end && !is_compacted;
-        is_loss.then(|| Finding {
-            hole: CorruptRange {
-                bytes: segment.size..segment.size + 1,
-                offsets,
-                why: TRUNCATED,
-            },
+        // A compacted segment that is being swapped in overlaps those that it replaces.
+        let next = scanning.rest.iter().find(|it| segment.end.0 <= **it)?;
+        let offsets = segment.end..Offset(*next);
+        let chain = self.log.chain_from(self.log_start());
+        let is_loss = chain.is_break(offsets.clone()) || self.is_unchained_loss(&offsets);
+        (scanning.validated && is_loss).then(|| Finding {
+            hole: CorruptRange::after(segment.size, offsets),
             is_tail: true,
             is_unreadable: false,
             has_batches: false,
         })
     }
 
-    /// Whether the log has rolled at this gap without waiting for its own inventory, as it does
-    /// while it closes and before its topic is compacted. Only a loss leaves such a gap.
-    fn has_rolled_unlisted(&self, gap: &Range<Offset>) -> bool {
-        let Some(peers) = self.peers else {
+    /// Whether a gap outside the chain is a loss: an earlier recovery has marked it, or a crash can
+    /// explain it and compaction cannot.
+    fn is_unchained_loss(&self, gap: &Range<Offset>) -> bool {
+        let Start::Recover { from, .. } = self.start else {
             return false;
         };
-        if self.marked_hole == Some(gap.start) {
-            // An earlier recovery has found the loss.
-            return true;
-        }
-        // Kafka rolls after a gap, and may crash before it has outdated the inventory. It gives its
-        // active segment an index.
-        let index = self.bases().next_back().map(FileName::OffsetIndex);
-        let is_kafkas = index.is_some_and(|it| self.found.contains_key(&it));
-        let is_own = peers.distrusts_final_gap && !is_kafkas;
-        // An interrupted truncation may have removed any of the later segments.
-        let is_truncated = (self.inventory.segments.last()).is_some_and(|it| it.bytes == 0);
-        let is_wide = gap.start.plus(WIDE_GAP) <= gap.end;
-        is_own && self.was_durable_to() < gap.end && !is_truncated && !is_wide
+        let from = self.marked_hole.map_or(from, |it| it.min(from));
+        // The gap may date from a time when the topic was compacted.
+        let is_compacted = gap.start < self.log.compaction.cleaned
+            || self.log.config.compact && self.marked_hole != Some(gap.start);
+        gap.start.max(self.log_start()).max(from) < gap.end && !is_compacted
     }
 
     /// Reads a hole that may be one batch with a corrupt header, or handles it as it is.
@@ -124,9 +99,11 @@ impl Opening {
         }
         let epoch = match finding.hole.why {
             WRONG_EPOCH if offsets.start < self.epochs_known_to() => {
-                self.log.epoch_at(offsets.start)
+                // The epochs start at the log start offset, which may be inside the batch.
+                self.log.epoch_at(offsets.start.max(self.log_start()))
             }
             WRONG_EPOCH => scanning.epoch,
+            LOWERED_EPOCH => epoch_at(&self.later_epochs, offsets.start),
             _ => LeaderEpoch::NONE,
         };
         let Some(header) = repair_header(bytes, &offsets, epoch) else {

@@ -211,6 +211,11 @@ impl Opening {
     /// Replaces the leader epochs of the inventory's records, because neither the checkpoint file
     /// nor the batches have a checksum for them.
     pub(super) fn restore_epochs(&mut self) {
+        self.later_epochs = match self.inventory.all_epochs().next() {
+            Some(_) => self.inventory.later_epochs.clone(),
+            // Only the log's first batch has no predecessor, and needs the file.
+            None => Vec::from_iter(self.log.epochs.known().entries().first().copied()),
+        };
         if self.inventory.epochs.is_empty() {
             return;
         }

@@ -1,7 +1,7 @@
 //! Opens a partition directory as a [`Log`], or reports why it cannot be opened.
 //!
 //! ```text
-//! Directory -> Listing -> Clearing (orphans, losses)
+//! Directory -> Listing -> Clearing (orphans, losses, unlisted)
 //!   -> Epochs, Aborted, Times, Snapshot (small_files, later_snapshot)
 //!   -> Tail (clean_start) -> Scanning (recovery, batches, holes) -> Marking
 //!   -> SettingAside (set_aside) -> Truncating -> Swapping (completion) -> open log
@@ -25,6 +25,7 @@ pub(crate) mod remote_state;
 mod segment_scan;
 mod set_aside;
 mod small_files;
+mod unlisted;
 mod unreadable;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -46,6 +47,7 @@ use crate::open::later_snapshot::LaterSnapshot;
 use crate::open::remote_state::{RemoteState, RemoteStep};
 use crate::open::segment_scan::SegmentScan;
 use crate::open::set_aside::SetAside;
+use crate::open::unlisted::Unlisted;
 use crate::segments::Segment;
 use crate::{Log, LogEvent, Start};
 
@@ -100,6 +102,15 @@ pub struct Peers {
 }
 
 impl Log {
+    /// Makes a log that has just started to open check its files against a stored inventory. An
+    /// empty one stands for a lost one, and [`Inventory::foreign`] for a log of another program.
+    pub fn check_against(&mut self, inventory: Inventory) {
+        if let Some(opening) = &mut self.opening {
+            opening.inventory = inventory;
+            opening.unlisted = Unlisted::Validated;
+        }
+    }
+
     /// Tells a log that has just started to open that other replicas may have what it lacks.
     pub fn rely_on(&mut self, peers: Peers) {
         if let Some(opening) = &mut self.opening {
@@ -157,7 +168,12 @@ pub(crate) struct Opening {
     /// See [`Log::set_aside_in`].
     aside: Option<Name>,
     /// See [`Log::check_against`].
-    pub(crate) inventory: Inventory,
+    inventory: Inventory,
+    unlisted: Unlisted,
+    /// The leader epochs that a later batch has to confirm; see [`Expectations::later_epochs`].
+    ///
+    /// [`Expectations::later_epochs`]: crate::Expectations::later_epochs
+    later_epochs: Vec<(LeaderEpoch, Offset)>,
     /// See [`Log::rely_on`].
     peers: Option<Peers>,
     /// See [`Log::replace_partition_metadata`].
@@ -223,6 +239,8 @@ impl Opening {
             end: Offset(i64::MAX),
             aside: None,
             inventory: Inventory::default(),
+            unlisted: Unlisted::Trusted,
+            later_epochs: Vec::new(),
             peers: None,
             replaces_metadata: false,
             known_end: Offset(0),

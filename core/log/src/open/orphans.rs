@@ -24,6 +24,7 @@ impl Opening {
     /// Removes abandoned files and orphaned indexes, and completes interrupted segment swaps.
     pub(crate) fn clear_orphans(&mut self, fx: &mut impl Emit) {
         let mut ops = self.finish_swaps();
+        self.find_unchained();
         self.check_clean_shutdown(fx);
         self.find_known_end();
         self.list_lost_segments(fx);

@@ -72,6 +72,7 @@ impl Opening {
         }
         self.replay_from_marker();
         self.rebuild_lost_aborts(fx);
+        self.validate_unlisted(fx);
         self.snapshots = match self.start {
             Start::Recover { .. } => self.snapshots_for(),
             _ => self.log.snapshots.iter().copied().collect(),

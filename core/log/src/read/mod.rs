@@ -12,7 +12,8 @@
 //!   the segment is reported as cold, and warming it rebuilds the index.
 //! - Visible corruption: a batch whose offsets are out of order or outside its segment is reported
 //!   as corruption, and so is a known corrupt range. A read neither skips it nor waits for it.
-//! - Confirmed gaps: a read skips offsets only after a batch whose checksum is right.
+//! - Confirmed gaps: a read skips offsets only after a batch whose checksum is right, and never
+//!   across a break in the chain of segments.
 
 pub(crate) mod batch_range;
 pub(crate) mod blocks;
@@ -27,7 +28,8 @@ use ottla_record::{Batch, HEADER_LEN, Header};
 use crate::limits::BLOCK_BYTES;
 use crate::read::tail_cache::Cached;
 use crate::segments::{Opened, Segment};
-use crate::{Absent, BlockKey, Blocks, Extent, Log, LogPhase, Slice};
+use crate::verifier::TRUNCATED;
+use crate::{Absent, BlockKey, Blocks, Chain, Extent, Log, LogPhase, Slice};
 
 /// A batch found in a segment.
 #[derive(Clone, Copy, Debug)]
@@ -149,7 +151,8 @@ impl Log {
         let end = match self.cache.at(upto) {
             _ if segment.end < upto => return Ok(usize::MAX),
             Some(batch) if upto < segment.end => batch.position,
-            _ => locate_in(blocks, segment, upto.0)?.map_or(segment.size, |it| it.position),
+            _ => (locate_in(blocks, segment, upto.0, self.chain())?)
+                .map_or(segment.size, |it| it.position),
         };
         Ok(cap.min(end.saturating_sub(start) as usize))
     }
@@ -225,7 +228,8 @@ impl Log {
         let from = floor.map_or(i64::MIN, |(base, _)| *base);
         for segment in self.segments.range(from..).map(|(_, segment)| segment) {
             // A segment may end with an offset gap, in which case the next one has the batch.
-            if let Some(found) = locate_in(blocks, segment, offset.0.max(segment.base))? {
+            let offset = offset.0.max(segment.base);
+            if let Some(found) = locate_in(blocks, segment, offset, self.chain())? {
                 return Ok(Some((segment, found)));
             }
         }
@@ -265,6 +269,7 @@ pub(crate) fn locate_in(
     blocks: &Blocks,
     segment: &Segment,
     offset: i64,
+    chain: Chain,
 ) -> Result<Option<Located>, Absent> {
     if segment.size == 0 || segment.end.0 <= offset {
         return Ok(None);
@@ -294,6 +299,10 @@ pub(crate) fn locate_in(
         let bytes = batch_at(blocks, opened.file, &previous, false)?;
         if !Batch::parse(&bytes).is_ok_and(|it| it.crc_is_right()) {
             return Err(corrupt(segment, previous.position, "CRC mismatch"));
+        }
+        let gap = Offset(previous.header.next_offset())..segment.end;
+        if found.is_none() && chain.is_break(gap) {
+            return Err(corrupt(segment, segment.size, TRUNCATED));
         }
     }
     Ok(found)

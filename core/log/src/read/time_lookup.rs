@@ -60,7 +60,7 @@ impl Log {
         // The sort is stable, so the earliest segment wins a tie.
         newest.sort_by_key(|(_, here)| Reverse(here.timestamp));
         for (segment, here) in newest {
-            let located = locate_in(blocks, segment, here.offset)?;
+            let located = locate_in(blocks, segment, here.offset, self.chain())?;
             let fits = |it: &Located| newest_timestamp(&it.header) == here.timestamp;
             let is_exact = segment.certainty == Certainty::Scanned || segment.end == self.written;
             if !is_exact && !located.as_ref().is_some_and(fits) {

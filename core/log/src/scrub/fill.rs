@@ -17,7 +17,7 @@ use ottla_record::Header;
 use super::loss::LossPlan;
 use crate::filler::{filler, is_filler};
 use crate::leader_epochs::LeaderEpochs;
-use crate::{CorruptRange, Log, Verifier, repair_header};
+use crate::{Chain, CorruptRange, Log, Verifier, repair_header};
 
 /// The reason why a response adds nothing to a fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,8 @@ pub struct Fill {
     /// The end of the parts so far, and their size.
     filled_to: Offset,
     size: u64,
+    /// Set if the hole ends its segment, so that a gap at its end may be a break.
+    chain: Option<Chain>,
     /// The offset to fetch. No replica has the offsets between `filled_to` and it.
     next: Offset,
     epochs: LeaderEpochs,
@@ -76,6 +78,7 @@ impl Log {
             hole: hole.clone(),
             filled_to: start,
             size: 0,
+            chain: self.segments.contains_key(&end.0).then(|| self.chain()),
             next: start.max(self.start),
             epochs: self.epochs.known().clone(),
             anchor: anchor.map(|it| (self.epoch_at(it), it)),
@@ -190,6 +193,15 @@ impl Fill {
             (self.markers).take_if(|it| header.is_transactional() || !it.is_empty());
         }
         self.may_be_compacted |= self.next < offsets.start;
+        let is_break = |it: Chain| it.is_break(self.filled_to..end);
+        if end <= offsets.start && self.chain.is_some_and(is_break) {
+            // That replica has compacted the batches with which this segment ends.
+            if !self.accepts_loss {
+                return Err(Unusable::Different);
+            }
+            self.skip_to(end);
+            return Ok(());
+        }
         self.add_unfilled(offsets.start.min(self.next), parts);
         self.next = offsets.end.min(end);
         self.filled_to = self.next;

@@ -203,7 +203,12 @@ impl Log {
         let Purpose::Scrub(transactions) = verification.purpose else {
             unreachable!("the verification of a read covers no entire segment");
         };
-        if let Some(mut transactions) = transactions.filter(|_| verifier.corruption().is_none()) {
+        let segment = &self.segments[&file.base.0];
+        let gap = verifier.next_offset()..segment.end;
+        // A segment that has grown since was verified only in part.
+        let is_broken = segment.size == file.size && self.chain().is_break(gap.clone());
+        let is_intact = verifier.corruption().is_none() && !is_broken;
+        if let Some(mut transactions) = transactions.filter(|_| is_intact) {
             self.correct_aborts(file.base.0, &mut transactions, fx);
             self.scrub.in_order = (!is_active).then(|| Box::new((*file, transactions)));
         }
@@ -218,6 +223,7 @@ impl Log {
                 // The cleaner may have taken them for corruption.
                 self.compaction.uncleanable = false;
             }
+            None if is_broken => segment.add_hole(CorruptRange::after(segment.size, gap)),
             _ => {}
         }
         // The file may be missing, and only a sealed one can be replaced.

@@ -951,11 +951,16 @@ fn replay_does_not_reopen_a_transaction_whose_marker_was_removed() {
         world.stop();
         disk = world.disk.killed();
     }
-    // Compaction removes the aborted batch, and later its marker.
+    // Kafka's cleaner removes the aborted batch, and later its marker.
     put(&mut disk, &path(0), &[]);
     put(&mut disk, &path(1), &[]);
 
-    let mut world = recovered(disk, 1, 1);
+    let start = Start::Recover {
+        from: Offset(1),
+        log_start: Offset(0),
+        show: false,
+    };
+    let mut world = World::adopted(disk, config(), start, 1);
     world.log.set_high_watermark(Offset(3));
     assert_eq!(world.log.first_unstable_offset(), Some(Offset(2)));
 }

@@ -4,7 +4,7 @@ use ottla_log::{LogConfig, LogEvent, Start};
 use ottla_machine::{Fault, LeaderEpoch, Offset};
 
 use crate::harness::{World, plain, put};
-use crate::history::{Checkpoints, crashed, named, stored};
+use crate::history::{Checkpoints, contents, crashed, named, regular, stored};
 
 const FILE: &str = "t-0/leader-epoch-checkpoint";
 
@@ -222,4 +222,39 @@ fn inventory_of_another_history_does_not_decide_the_epochs_of_a_hole() {
     assert_eq!(world.log.epoch_at(Offset(1)), LeaderEpoch(1));
     let anchor = world.begin_first_fill(false).anchor_offset();
     assert_eq!(anchor, Some(Offset(2)));
+}
+
+#[test]
+fn lowered_epoch_beyond_the_inventorys_end_is_repaired() {
+    const EPOCHS: [i32; 8] = [3, 3, 3, 3, 5, 7, 7, 7];
+    // The first batch of the log, the only one of an epoch, and one that matches its predecessor.
+    for (nth, mask) in [(0, 2), (4, 1), (5, 2), (6, 1)] {
+        let (mut disk, batches, mut checkpoints) = regular(&EPOCHS);
+        let inventory = checkpoints.inventory.as_mut().expect("listed");
+        inventory.later_epochs = std::mem::take(&mut inventory.epochs);
+        inventory.segments.clear();
+        inventory.end = Offset(0);
+        checkpoints.recovery_point = Offset(0);
+        batches[nth].flip(&mut disk, 15, mask);
+        let mut world = checkpoints.open(disk, 2);
+        assert_eq!(world.contents(), contents(&batches), "batch {nth}");
+        let epoch = world.log.epoch_at(Offset(batches[nth].offsets().start));
+        assert_eq!(epoch, LeaderEpoch(EPOCHS[nth]));
+    }
+}
+
+#[test]
+fn lowered_epoch_of_the_first_batch_is_repaired() {
+    for (has_inventory, log_start) in [(false, 0), (true, 0), (true, 1)] {
+        let (mut disk, batches, mut checkpoints) = regular(&[3; 8]);
+        let inventory = checkpoints.inventory.as_mut().expect("listed");
+        inventory.epochs[0].1 = Offset(log_start);
+        checkpoints.inventory.take_if(|_| !has_inventory);
+        checkpoints.log_start = Offset(log_start);
+        checkpoints.recovery_point = Offset(0);
+        batches[0].flip(&mut disk, 15, 2);
+        let mut world = checkpoints.open(disk, 2);
+        assert_eq!(world.contents(), contents(&batches), "{has_inventory}");
+        assert_eq!(world.log.epoch_at(Offset(1)), LeaderEpoch(3));
+    }
 }

@@ -30,7 +30,7 @@ fn list(world: &mut World, checkpoints: &mut Checkpoints) {
 }
 
 /// A follower with two batches per segment, and the offsets 0..4 before the later ones.
-fn follower(later: impl IntoIterator<Item = i64>) -> (World, Checkpoints) {
+pub fn follower(later: impl IntoIterator<Item = i64>) -> (World, Checkpoints) {
     let mut world = World::new(LogConfig {
         segment_bytes: 2 * plain(2, 40, 999_000).len() as u64,
         ..crate::compaction::config()
@@ -48,14 +48,15 @@ fn follower(later: impl IntoIterator<Item = i64>) -> (World, Checkpoints) {
 }
 
 /// Such a follower after a kill, with segments at the offsets 0, 4, 8 and 12.
-fn killed() -> (Disk, Vec<Stored>, Checkpoints) {
-    let (world, checkpoints) = follower([4, 6, 8, 10, 12]);
+pub fn killed() -> (Disk, Vec<Stored>, Checkpoints) {
+    let (mut world, mut checkpoints) = follower([4, 6, 8, 10, 12]);
+    list(&mut world, &mut checkpoints);
     let disk = world.disk.killed();
     let batches = stored(&disk);
     (disk, batches, checkpoints)
 }
 
-fn drop_segment(disk: &mut Disk, base: i64) {
+pub fn drop_segment(disk: &mut Disk, base: i64) {
     let suffixes: &[&str] = match base {
         // Offset 0 has no snapshot, and the active segment has no indexes.
         0 => &["log", "index", "timeindex"],
@@ -67,7 +68,7 @@ fn drop_segment(disk: &mut Disk, base: i64) {
     }
 }
 
-fn open_intact(checkpoints: &Checkpoints, disk: Disk) -> World {
+pub fn open_intact(checkpoints: &Checkpoints, disk: Disk) -> World {
     let world = checkpoints.open(disk, 2);
     assert_eq!(world.holes(), []);
     assert_eq!(world.log.unconfirmed_end(), None);
@@ -87,6 +88,19 @@ fn deleted_segment_is_a_hole() {
         assert_eq!(world.served(), contents(rest));
         assert!(strays(&world.disk).is_empty());
     }
+}
+
+#[test]
+fn deleted_segment_that_is_not_listed_yet_is_treated_like_a_torn_write() {
+    let (world, mut checkpoints) = follower([4, 6, 8, 10, 12]);
+    let mut disk = world.disk.killed();
+    let last = disk.bytes(&path(12, "log")).expect("there");
+    drop_segment(&mut disk, 8);
+    assert_eq!(checkpoints.open(disk.clone(), 2).holes(), [(8, 12)]);
+    checkpoints.has_peers = false;
+    let world = checkpoints.open(disk, 2);
+    assert_eq!(world.log.assigned(), Offset(8));
+    assert_eq!(strays(&world.disk), [last]);
 }
 
 #[test]
@@ -136,7 +150,7 @@ fn log_that_has_lost_its_end_writes_only_after_the_inventory_is_lowered() {
         drop_segment(&mut disk, base);
     }
     let mut world = checkpoints.open(disk, 2);
-    let stored = checkpoints.inventory.as_ref().expect("it lists 0..12");
+    let stored = checkpoints.inventory.as_ref().expect("it lists 0..14");
     world.log.pin(stored.pins());
     copy(&mut world, [0]);
     assert_eq!(world.log.written(), Offset(0));
@@ -153,7 +167,7 @@ fn log_that_has_lost_its_end_and_closes_writes_nothing() {
         drop_segment(&mut disk, base);
     }
     let mut world = checkpoints.open(disk, 2);
-    let stored = checkpoints.inventory.as_ref().expect("it lists 0..12");
+    let stored = checkpoints.inventory.as_ref().expect("it lists 0..14");
     world.log.pin(stored.pins());
     copy(&mut world, [8]);
     world.stop();
@@ -162,7 +176,7 @@ fn log_that_has_lost_its_end_and_closes_writes_nothing() {
 }
 
 #[test]
-fn roll_waits_for_the_inventory_unless_the_disk_is_full_or_the_log_closes() {
+fn first_roll_waits_for_the_inventory_unless_the_disk_is_full_or_the_log_closes() {
     let (mut world, _) = follower([]);
     copy(&mut world, [4]);
     assert!(world.log.awaits_inventory());
@@ -176,13 +190,10 @@ fn roll_waits_for_the_inventory_unless_the_disk_is_full_or_the_log_closes() {
 }
 
 #[test]
-fn roll_waits_for_the_size_that_a_truncation_has_removed() {
-    let (mut world, _) = follower([]);
-    let mut inventory = world.log.inventory();
-    inventory.truncate(Offset(4));
-    world.log.unpin(inventory.pins(), &mut world.fx);
-    copy(&mut world, [4]);
-    assert!(world.log.awaits_inventory());
+fn later_rolls_do_not_wait_for_the_inventory() {
+    let (mut world, _) = follower([4]);
+    copy(&mut world, [6, 8, 10, 12]);
+    assert_eq!(world.log.written(), Offset(14));
 }
 
 #[test]
@@ -193,7 +204,7 @@ fn loss_from_before_the_topic_was_compacted_is_a_hole() {
     checkpoints.recovery_point = Offset(0);
     checkpoints.inventory = Some(Inventory::default());
     let mut from_kafka = disk.clone();
-    put(&mut from_kafka, &path(8, "index"), &[0; 80]);
+    put(&mut from_kafka, &path(8, "index"), &vec![0; 10 << 20]);
     open_intact(&checkpoints, from_kafka);
     let world = checkpoints.open(disk, 2);
     assert_eq!(world.holes(), [(6, 8)]);
@@ -308,7 +319,7 @@ fn emptied_segment_that_was_being_compacted_is_a_hole() {
 }
 
 #[test]
-fn interrupted_truncation_leaves_no_hole() {
+fn interrupted_truncation_leaves_the_end_in_doubt() {
     for end in [2, 4] {
         let (mut disk, _, mut checkpoints) = killed();
         let inventory = checkpoints.inventory.as_mut().expect("listed");
@@ -316,6 +327,8 @@ fn interrupted_truncation_leaves_no_hole() {
         checkpoints.recovery_point = Offset(end);
         // A power loss may keep any of the removals.
         drop_segment(&mut disk, 8);
-        open_intact(&checkpoints, disk);
+        let world = checkpoints.open(disk, 2);
+        assert_eq!(world.holes(), [(8, 12)]);
+        assert_eq!(world.log.unconfirmed_end(), Some(Offset(end)));
     }
 }

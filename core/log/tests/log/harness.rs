@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ottla_log::inventory::Inventory;
 use ottla_log::{
     Absent, AppendRejection, Appended, BlockKey, Blocks, Dirty, Log, LogConfig, LogEvent, LogJob,
     LogPhase, LogProduct, Origin, Place, Start,
@@ -162,6 +163,13 @@ impl World {
         );
         assert!(world.events.contains(&LogEvent::Opened));
         world
+    }
+
+    /// Opens a log that Kafka has written.
+    pub fn adopted(disk: Disk, config: LogConfig, start: Start, seed: u64) -> World {
+        let mut world = World::over(disk, config, start, seed);
+        world.log.check_against(Inventory::foreign());
+        world.until_open()
     }
 
     /// Starts opening a log that is truncated to `end`.

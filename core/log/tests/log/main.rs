@@ -4,6 +4,7 @@ mod harness;
 mod history;
 
 mod batch_ranges;
+mod chain;
 mod clocks;
 mod compaction;
 mod copies;

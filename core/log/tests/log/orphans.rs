@@ -1,5 +1,6 @@
 //! The files that a crash of Kafka or Ottla leaves in a partition directory.
 
+use ottla_log::inventory::Inventory;
 use ottla_log::{LogConfig, Start};
 use ottla_machine::{Offset, Rng};
 use ottla_record::{ABORT, COMMIT};
@@ -195,12 +196,10 @@ fn segment_that_kafka_was_splitting_is_replaced_by_its_parts() {
         let mut rng = Rng::new([3; 32]).child(stage);
         for (steps, start) in (0..40).flat_map(|steps| [(steps, CLEAN), (steps, RECOVER)]) {
             let mut world = World::over(disk.clone(), config(), start, steps + 2);
-            for _ in 0..steps {
-                world.settle();
-                world.perform();
-            }
+            world.log.check_against(Inventory::foreign());
+            world.advance(steps);
             let left = world.disk.cut(&mut rng);
-            let mut world = World::opened(left, config(), RECOVER, steps + 2);
+            let mut world = World::adopted(left, config(), RECOVER, steps + 2);
             let contents = world.contents();
             let bases: Vec<_> = contents.iter().map(|(base, _)| *base).collect();
             assert_eq!(bases, [0, FAR, FAR + 9], "stage {stage}, {steps} steps");

@@ -1,13 +1,14 @@
 //! A log directory's checkpoints: Kafka's `recovery-point-`, `replication-`, `log-start-` and
 //! `cleaner-offset-checkpoint`, and Ottla's inventory and scrubber positions. They are read once at
 //! startup. They are rewritten (`.tmp`, sync, rename) when due if an offset has changed, and at
-//! shutdown.
+//! shutdown. A save of a large inventory alone appends the changed entries instead.
 //!
 //! | state | event | next |
 //! |---|---|---|
 //! | idle | due, and an offset changed | saving the first file that changed |
 //! | idle | the same, and the spare space is too small | reserving it, then saving even if that fails |
 //! | saving | replaced and durable | saving the next, or idle |
+//! | appending to the inventory | a transient fault | replacing it |
 //! | saving the inventory | the disk is full, and a deletion waits | releasing the spare space, then saving again |
 //! | saving | a transient fault | idle, still changed: retried when due |
 //!
@@ -29,10 +30,11 @@ use ottla_log::{Progress, Rewrite};
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Offset, Spend, WallMs, sometimes};
 use ottla_metadata::METADATA_TOPIC;
 
+use super::inventory_append::{Append, AppendProgress};
 use super::spare_space::{self, SpareChange, SpareProgress};
 use super::stored_inventory::{CheckpointKey, StoredInventory};
-use crate::PartitionId;
 use crate::state::operations::{OpKind, Operations};
+use crate::{PartitionId, limits};
 
 /// The files, in the order in which they are read.
 pub(crate) const FILES: [&str; 7] = [
@@ -91,10 +93,9 @@ pub(crate) struct Checkpoints {
     inventory: StoredInventory,
     /// Whether the inventory on disk was adopted at startup.
     has_current_inventory: bool,
-    /// Whether the recovery points are missing or invalid, as no other broker would leave them.
-    has_corrupt_recovery_points: bool,
-    /// Whether Kafka has written the recovery points.
-    is_from_kafka: bool,
+    recovery_points: RecoveryPoints,
+    /// Whether the spare space existed at startup, which shows that there has been an inventory.
+    had_spare: bool,
     changed: [bool; FILES.len()],
     /// Removed entries that may still be on disk, each with the number of saves started before its
     /// removal.
@@ -107,6 +108,20 @@ pub(crate) struct Checkpoints {
     /// The spare space that this process has reserved.
     spare_bytes: u64,
     saving: Option<Save>,
+}
+
+/// The recovery points at startup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum RecoveryPoints {
+    /// They are missing or invalid, as no other broker would leave them.
+    Corrupt,
+    /// They have the metadata log's line, which Kafka drops.
+    #[default]
+    Own,
+    /// Kafka has written them, or an earlier release outside its first log directory.
+    Foreign,
+    /// Such a program had no logs.
+    Empty,
 }
 
 /// A save in progress.
@@ -127,6 +142,8 @@ enum SaveStep {
     /// The operation with this number reserves or releases the spare space. The inventory is next.
     ChangingSpare(u64, SpareChange),
     Replacing(Rewrite),
+    /// The operation with this number appends to the inventory.
+    Appending(u64, Append),
 }
 
 impl Checkpoints {
@@ -141,16 +158,25 @@ impl Checkpoints {
         self.offsets[file] = parse_offsets(bytes).map_err(|why| why.to_string())?;
         if file == RECOVERY {
             let offsets = &self.offsets[RECOVERY];
-            self.is_from_kafka = !offsets.is_empty() && !offsets.contains_key(&metadata_key());
+            self.recovery_points = match offsets.contains_key(&metadata_key()) {
+                true => RecoveryPoints::Own,
+                false if offsets.is_empty() => RecoveryPoints::Empty,
+                false => RecoveryPoints::Foreign,
+            };
         }
         Ok(())
+    }
+
+    /// Notes an entry of the log directory.
+    pub fn on_listed(&mut self, name: &Name) {
+        self.had_spare |= name.as_str() == spare_space::FILE;
     }
 
     /// Handles a file that does not exist.
     pub fn on_absent(&mut self, file: usize) {
         if file == RECOVERY {
             self.inventory.on_recovery_points_stored(&[]);
-            self.has_corrupt_recovery_points = true;
+            self.recovery_points = RecoveryPoints::Corrupt;
         }
     }
 
@@ -159,7 +185,7 @@ impl Checkpoints {
         self.changed[file] = true;
         match file {
             INVENTORY => self.distrust_inventory(),
-            RECOVERY => self.has_corrupt_recovery_points = true,
+            RECOVERY => self.recovery_points = RecoveryPoints::Corrupt,
             _ => {}
         }
     }
@@ -168,17 +194,17 @@ impl Checkpoints {
         let found = InventoryFile::parse(bytes).map_err(|why| why.to_string())?;
         let matches = self.inventory.matches(&found);
         self.changed[INVENTORY] |= !matches;
-        self.has_current_inventory = matches || self.has_corrupt_recovery_points;
+        self.has_current_inventory = matches || self.recovery_points == RecoveryPoints::Corrupt;
         // A recovery point has no checksum, and stays too high for a while after a log has lost its
         // end. It would look like a loss, and keep recovery from syncing the records below it.
-        let is_newer = matches || !self.is_from_kafka;
+        let is_newer = matches || self.recovery_points != RecoveryPoints::Foreign;
         for (key, entry) in &found.entries {
             if is_newer && entry.log.end < self.offsets_of(key).recovery_point {
                 self.set_recovery_point(key, entry.log.end);
             }
         }
         match self.has_current_inventory {
-            true => self.inventory.adopt(found),
+            true => self.changed[INVENTORY] |= self.inventory.adopt(found, bytes.len()),
             false => self.inventory.discard(),
         }
         Ok(())
@@ -186,8 +212,12 @@ impl Checkpoints {
 
     /// Whether the log start offsets are complete. Kafka omits those at a segment's base offset.
     pub fn records_log_starts(&self) -> bool {
-        // Only the first log directory's recovery points have the metadata log's line.
-        !self.is_from_kafka || self.has_current_inventory
+        self.recovery_points != RecoveryPoints::Foreign || self.has_current_inventory
+    }
+
+    /// Whether a log without an entry in the inventory may have lost it.
+    pub fn has_lost_inventory(&self) -> bool {
+        self.inventory.replaces_lost()
     }
 
     /// Whether the inventory has an entry of an earlier topic with a replica's name.
@@ -233,7 +263,10 @@ impl Checkpoints {
     /// Takes the offsets from the inventory, once all files are loaded.
     pub fn apply_inventory(&mut self) {
         if !self.has_current_inventory {
-            // Only the scrubber can find a lost transaction index then.
+            use RecoveryPoints::{Corrupt, Own};
+            let is_lost = self.had_spare && matches!(self.recovery_points, Own | Corrupt);
+            self.inventory.set_replaces_lost(is_lost);
+            // Only the scrubber can find a lost transaction index of an adopted log.
             self.changed[SCRUB] |= !std::mem::take(&mut self.offsets[SCRUB]).is_empty();
         }
         let entries = self.inventory.entries();
@@ -378,9 +411,9 @@ impl Checkpoints {
         self.changed[INVENTORY] |= has_tried && self.spare_bytes == 0;
     }
 
-    /// The size of the inventory when it was last written.
+    /// The bytes that the last save has written to the inventory.
     pub fn inventory_bytes(&self) -> usize {
-        self.inventory.bytes()
+        self.inventory.printed_bytes()
     }
 
     /// Starts replacing the changed files of the log directory with this index and handle. Returns
@@ -397,6 +430,10 @@ impl Checkpoints {
         for file in 0..INVENTORY {
             let is_due = scope == SaveScope::All || file == RECOVERY && !self.lowered.is_empty();
             if is_due && std::mem::take(&mut self.changed[file]) {
+                if file == RECOVERY {
+                    // The line tells a lost inventory from one that Kafka has outdated.
+                    self.offsets[file].entry(metadata_key()).or_insert(0);
+                }
                 files.push_back((file, Bytes::from(print_offsets(&self.offsets[file]))));
             }
         }
@@ -404,15 +441,24 @@ impl Checkpoints {
             self.inventory.on_recovery_points_printed(bytes);
             self.changed[INVENTORY] = true;
         }
+        let mut position = None;
         if std::mem::take(&mut self.changed[INVENTORY]) {
-            files.push_front((INVENTORY, Bytes::from(self.inventory.print())));
+            // The other files cost as much as a new inventory.
+            let may_append = scope == SaveScope::Inventory && files.is_empty();
+            let small_bytes = limits::SMALL_INVENTORY_BYTES.of(fx.switch());
+            let changes = may_append.then(|| self.inventory.print_changes(small_bytes));
+            let bytes;
+            (position, bytes) = changes.flatten().unzip();
+            let bytes = bytes.unwrap_or_else(|| self.inventory.print());
+            files.push_front((INVENTORY, Bytes::from(bytes)));
         }
         let Some(first) = files.front() else {
             return false;
         };
         let spare_bytes = spare_space::bytes_for(self.inventory.bytes());
-        let step = match first {
-            (INVENTORY, _) if self.spare_bytes < spare_bytes => {
+        let step = match (first, position) {
+            ((_, changes), Some(position)) => append(changes, position, at, operations, fx),
+            ((INVENTORY, _), None) if self.spare_bytes < spare_bytes => {
                 let file = operations.names.file();
                 let (change, op) = SpareChange::reserve(at.1, file, spare_bytes);
                 change_spare(change, op, at, operations, fx)
@@ -445,6 +491,15 @@ impl Checkpoints {
                 let progress = rewrite.on_done(seq, result, fx);
                 return self.on_progress(progress, frees_space, operations, fx);
             }
+            SaveStep::Appending(number, append) if *number == seq => {
+                match append.on_done(result) {
+                    AppendProgress::Next(op) => *number = issue(op, save.at, operations, fx),
+                    AppendProgress::Ended(result) => {
+                        return self.on_appended(result, operations, fx);
+                    }
+                }
+                return None;
+            }
             SaveStep::ChangingSpare(number, change) if *number == seq => {
                 change.on_done(result.map(drop))
             }
@@ -460,6 +515,24 @@ impl Checkpoints {
             }
         };
         None
+    }
+
+    fn on_appended(
+        &mut self,
+        result: Result<(), Fault>,
+        operations: &mut Operations,
+        fx: &mut impl Emit,
+    ) -> Option<Result<(), Fault>> {
+        match result {
+            Ok(()) => self.on_file_replaced(operations, fx),
+            Err(Fault::Broken) => Some(Err(self.fail(Fault::Broken))),
+            Err(_) => {
+                let save = self.saving.as_mut().expect("a save is in progress");
+                save.files[0] = (INVENTORY, Bytes::from(self.inventory.print()));
+                save.step = replace(&save.files[0], save.at, operations, fx);
+                None
+            }
+        }
     }
 
     fn on_progress(
@@ -494,7 +567,7 @@ impl Checkpoints {
     ) -> Option<Result<(), Fault>> {
         let save = self.saving.as_mut().expect("a save is in progress");
         match save.files.pop_front() {
-            Some((INVENTORY, _)) => self.inventory.on_replaced(),
+            Some((INVENTORY, _)) => self.inventory.on_saved(),
             Some((RECOVERY, bytes)) => {
                 self.inventory.on_recovery_points_stored(&bytes);
                 self.lowered.retain(|_, (_, before)| *before >= self.begun);
@@ -524,6 +597,7 @@ impl Checkpoints {
         for (file, _) in save.files {
             self.changed[file] = true;
         }
+        self.inventory.on_save_failed();
         fault
     }
 
@@ -599,17 +673,42 @@ fn replace(
     ))
 }
 
+/// Starts appending to the inventory.
+fn append(
+    changes: &Bytes,
+    position: u64,
+    at: (usize, Dir),
+    operations: &mut Operations,
+    fx: &mut impl Emit,
+) -> SaveStep {
+    sometimes!(fx, "changes were appended to the inventory");
+    fx.spend(Spend::Bytes, changes.len());
+    let file = operations.names.file();
+    let (append, op) = Append::begin(at.1, file_name(INVENTORY), file, position, changes.clone());
+    SaveStep::Appending(issue(op, at, operations, fx), append)
+}
+
 /// Issues the next operation of a change to the spare space.
 fn change_spare(
     change: SpareChange,
     op: DiskOp,
-    (at, _): (usize, Dir),
+    at: (usize, Dir),
     operations: &mut Operations,
     fx: &mut impl Emit,
 ) -> SaveStep {
+    SaveStep::ChangingSpare(issue(op, at, operations, fx), change)
+}
+
+/// Issues an operation of a save, and returns its number.
+fn issue(
+    op: DiskOp,
+    (at, _): (usize, Dir),
+    operations: &mut Operations,
+    fx: &mut impl Emit,
+) -> u64 {
     let number = operations.next_number();
     fx.disk(OpKind::Checkpoint(at).owner().op(number), op);
-    SaveStep::ChangingSpare(number, change)
+    number
 }
 
 #[cfg(test)]

@@ -491,6 +491,7 @@ impl LogDirs {
         let mut found = Vec::new();
         for entry in entries {
             let name = entry.name.clone();
+            self[at].checkpoints.on_listed(&name);
             match entry_kind(entry) {
                 EntryKind::Partition => found.push(FoundDirectory::Partition(name)),
                 EntryKind::Future => found.push(FoundDirectory::Future(name)),

@@ -3,6 +3,7 @@
 
 pub(crate) mod checkpoints;
 pub(crate) mod disk_space;
+mod inventory_append;
 pub(crate) mod journals;
 pub(crate) mod log_dir;
 mod spare_space;

@@ -11,6 +11,8 @@ use ottla_machine::{Dir, DiskOp, Fault, File, Mode, Name};
 
 use crate::limits;
 
+pub(super) const FILE: &str = ".ottla_spare";
+
 /// The space to hold for an inventory of this size, which may grow before it needs the space.
 pub(super) fn bytes_for(inventory_bytes: usize) -> u64 {
     let doubled = (2 * inventory_bytes as u64).next_power_of_two();
@@ -73,5 +75,5 @@ impl SpareChange {
 }
 
 fn name() -> Name {
-    Name::new(".ottla_spare").expect("the constant is a valid file name")
+    Name::new(FILE).expect("the constant is a valid file name")
 }

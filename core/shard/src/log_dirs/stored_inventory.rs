@@ -5,8 +5,10 @@
 //! - The pins of a replica cover the file on disk, the one being written, and the next one.
 //! - The file names every version of the recovery points that may be on disk, so it stays current
 //!   through a crash at any point of a save.
+//! - A save visits only the entries that have changed. Replacing the file costs no more than the
+//!   appends since the last replacement, except after a removal, a lowered end or a fault.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::inventory::{InventoryEntry, InventoryFile, Pins};
 use ottla_machine::{CollectBTree, Offset};
@@ -22,8 +24,16 @@ pub(crate) struct StoredInventory {
     pins: BTreeMap<CheckpointKey, StoredPins>,
     /// Whether the disk has a file that was not adopted, and that a later start might adopt.
     has_unknown_file: bool,
-    /// The size of the file when it was last written.
+    /// The entries that have changed since the last print.
+    unprinted: BTreeSet<CheckpointKey>,
+    /// The entries that are printed, but not durable yet.
+    printed: BTreeSet<CheckpointKey>,
+    /// The size of the file when it was last replaced.
     bytes: usize,
+    /// The size of the changes that were appended since, or `None` if the next save must replace it.
+    appended: Option<usize>,
+    /// The size of the last print.
+    printed_bytes: usize,
 }
 
 /// The segments of one replica that are listed by all versions of its entry since some point.
@@ -67,19 +77,34 @@ impl StoredInventory {
         stored.any(|crc| found.recovery_point_crcs.contains(crc))
     }
 
-    /// Takes the entries of the file on disk.
-    pub fn adopt(&mut self, found: InventoryFile) {
+    /// Takes the entries of the file on disk, which has `len` bytes. Returns whether it must be
+    /// replaced, because a killed process may have left an append that is not durable.
+    pub fn adopt(&mut self, found: InventoryFile, len: usize) -> bool {
+        self.has_unknown_file = found.print().len() < len;
         let entries = found.entries.iter();
         let pins = entries.map(|(key, it)| (key.clone(), StoredPins::of(it.log.pins())));
         self.pins = pins.collect_btree();
+        self.unprinted = found.entries.keys().cloned().collect_btree();
         self.file.entries = found.entries;
+        self.file.replaces_lost = found.replaces_lost;
+        self.has_unknown_file
     }
 
     /// Stops trusting the file on disk.
     pub fn discard(&mut self) {
         self.file.entries.clear();
         self.pins.clear();
+        self.unprinted.clear();
         self.has_unknown_file = true;
+    }
+
+    /// Whether a log without an entry may have lost it with an earlier inventory.
+    pub fn replaces_lost(&self) -> bool {
+        self.file.replaces_lost
+    }
+
+    pub fn set_replaces_lost(&mut self, replaces_lost: bool) {
+        self.file.replaces_lost = replaces_lost;
     }
 
     pub fn entries(&self) -> impl Iterator<Item = (&CheckpointKey, &InventoryEntry)> {
@@ -97,18 +122,30 @@ impl StoredInventory {
         else {
             self.file.entries.insert(key.clone(), entry);
             (self.pins).insert(key.clone(), StoredPins::of(pins.or_unlisted()));
+            self.unprinted.insert(key.clone());
             return true;
         };
         stored.since_durable = stored.since_durable.union(pins);
         stored.since_printed = stored.since_printed.union(pins);
+        if entry.log.end < old.log.end {
+            // The next process would write below the old end before it has replaced the file.
+            self.appended = None;
+        }
         let has_changed = *old != entry;
+        if has_changed {
+            self.unprinted.insert(key.clone());
+        }
         *old = entry;
         has_changed
     }
 
     /// Removes a replica's entry. Returns whether there was one.
     pub fn remove(&mut self, key: &CheckpointKey) -> bool {
-        self.pins.remove(key);
+        if self.pins.remove(key).is_some() {
+            self.unprinted.remove(key);
+            self.printed.remove(key);
+            self.appended = None;
+        }
         self.file.entries.remove(key).is_some()
     }
 
@@ -126,28 +163,60 @@ impl StoredInventory {
         self.pins.get(key).map_or(Offset(0), |it| it.durable_end)
     }
 
-    /// Serializes the file for a save.
+    /// Serializes the file for a save that replaces it.
     pub fn print(&mut self) -> Vec<u8> {
-        for (stored, entry) in self.pins.values_mut().zip(self.file.entries.values()) {
-            stored.since_printed = entry.log.pins();
-            stored.printed_end = entry.log.end;
-        }
         let bytes = self.file.print();
+        self.on_printed(bytes.len());
         self.bytes = bytes.len();
+        self.appended = Some(0);
         bytes
     }
 
-    /// Notes that the last printed file has durably replaced the old one.
-    pub fn on_replaced(&mut self) {
+    /// Serializes the changed entries, and returns the position at which to append them. Returns
+    /// `None` if the file must be replaced, or has at most `small_bytes`.
+    pub fn print_changes(&mut self, small_bytes: usize) -> Option<(u64, Vec<u8>)> {
+        let appended = self.appended.filter(|_| small_bytes < self.bytes)?;
+        let changes = self.file.print_changes(self.unprinted.iter());
+        if self.bytes < appended + changes.len() {
+            return None;
+        }
+        self.on_printed(changes.len());
+        self.appended = Some(appended + changes.len());
+        Some(((self.bytes + appended) as u64, changes))
+    }
+
+    fn on_printed(&mut self, bytes: usize) {
+        self.printed_bytes = bytes;
+        for key in std::mem::take(&mut self.unprinted) {
+            let log = &self.file.entries[&key].log;
+            let stored = self.pins.get_mut(&key).expect("every entry has its pins");
+            stored.since_printed = log.pins();
+            stored.printed_end = log.end;
+            self.printed.insert(key);
+        }
+    }
+
+    /// Notes that the last print is durable.
+    pub fn on_saved(&mut self) {
         self.has_unknown_file = false;
-        for stored in self.pins.values_mut() {
+        for key in std::mem::take(&mut self.printed) {
+            let stored = self.pins.get_mut(&key).expect("every entry has its pins");
             stored.since_durable = stored.since_printed;
             stored.durable_end = stored.printed_end;
         }
     }
 
+    /// Notes that the file may have the last print or not.
+    pub fn on_save_failed(&mut self) {
+        self.appended = None;
+    }
+
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub fn printed_bytes(&self) -> usize {
+        self.printed_bytes
     }
 
     /// Panics if an invariant is violated.

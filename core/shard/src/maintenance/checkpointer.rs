@@ -48,7 +48,7 @@ impl Checkpointer {
         dirs.due_save().is_some() && (partitions.has_changed_offsets() || dirs.can_save())
     }
 
-    /// Schedules a save of the inventories if one is outdated. A large one is saved less often.
+    /// Schedules a save of the inventories if one is outdated. A large save delays the next one.
     pub fn schedule_inventory(
         &self,
         now: Now,

@@ -2,7 +2,7 @@
 //! from its leader. The follower reports a new start offset only once it is durable, because any
 //! replica may lead after all have crashed.
 
-use ottla_log::inventory::InventoryEntry;
+use ottla_log::inventory::{Inventory, InventoryEntry};
 use ottla_log::{LogPhase, Peers};
 use ottla_machine::{Offset, plant};
 
@@ -94,8 +94,19 @@ impl Partition {
         dirs[self.dir].checkpoints.entry(&self.key(), self.id)
     }
 
+    /// The inventory against which opening checks the replica's files.
+    pub fn stored_inventory(&self, dirs: &LogDirs) -> Inventory {
+        match self.inventory_entry(dirs) {
+            Some(entry) => entry.log.clone(),
+            None if dirs[self.dir].checkpoints.has_lost_inventory() => Inventory::default(),
+            // A clean shutdown lists all logs, so an operator has added this one.
+            None if self.is_newer_than_inventory(dirs) && !dirs.was_clean() => Inventory::default(),
+            None => Inventory::foreign(),
+        }
+    }
+
     /// Whether the log waits for an inventory without its lost end, with the epoch that it starts or
-    /// the segment that it seals, or without the segments that it deletes or compacts.
+    /// its first segment, or without the segments that it deletes or compacts.
     pub fn awaits_inventory(&self) -> bool {
         self.replica().is_some_and(|it| it.log().awaits_inventory())
     }
@@ -122,13 +133,16 @@ impl Partition {
     /// Whether recovery may discard a last batch after such a gap. Kafka and earlier releases
     /// promise one without an inventory, and the only replica could not fetch it again.
     fn distrusts_final_gap(&self, dirs: &LogDirs) -> bool {
+        let is_own = self.is_newer_than_inventory(dirs) || self.inventory_entry(dirs).is_some();
+        is_own && !self.reopening.is_truncating()
+    }
+
+    fn is_newer_than_inventory(&self, dirs: &LogDirs) -> bool {
         let checkpoints = &dirs[self.dir].checkpoints;
         // A moved or restored log has no checkpoint either, and may have promised anything.
-        let is_new = checkpoints.has_current_inventory()
+        checkpoints.has_current_inventory()
             && !checkpoints.has_offsets(&self.key())
-            && !self.was_moved(dirs);
-        let is_own = is_new || self.inventory_entry(dirs).is_some();
-        is_own && !self.reopening.is_truncating()
+            && !self.was_moved(dirs)
     }
 
     /// Releases the segments that no stored inventory lists any more.

@@ -1,6 +1,7 @@
 //! A corrupt base offset in a log's last batch looks like a gap from compaction. It must not spread
 //! to other replicas, and a real gap must lose no promised record.
 
+use ottla_log::checkpoint::RECOVERY_POINTS;
 use ottla_log::inventory::FILE;
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_media::Fate;
@@ -210,11 +211,11 @@ fn truncating_into_a_gap(policy: &str, segment_bytes: &str) -> World {
     world.follow();
     replicate(&mut world, &[0, 9, 10]);
     let (mut disk, mut cluster) = end(world, true);
-    // A follower names a segment after its log end offset, but compaction keeps the original name.
+    // A follower names a segment after its log end offset, but Kafka after the first batch.
     if let Some(bytes) = disk.bytes(&format!("t-0/{}", segment(1))) {
         remove_segment(&mut disk, 1);
         disk.put("t-0", &segment(9), &bytes);
-        disk.media.unlink(FILE).expect("a file");
+        disk.put("", RECOVERY_POINTS, b"0\n1\nt 0 11\n");
     }
     cluster.elect_uncleanly(1, 0, 2);
     let mut world = start(disk, cluster, true);

@@ -508,14 +508,53 @@ fn retention_waits_if_the_spare_space_is_gone_too() {
     assert!(world.disk.bytes(SPARE).is_some());
 }
 
+/// Five compacted segments after a clean shutdown. The third one is missing.
+fn without_third_segment() -> (Disk, Cluster) {
+    let mut world = five_segments("delete");
+    let cluster = &mut world.cluster;
+    cluster.config("t", "min.compaction.lag.ms", "1000000000");
+    cluster.config("t", "cleanup.policy", "compact");
+    let (mut disk, cluster) = end(world, true);
+    remove_segment(&mut disk, 2);
+    (disk, cluster)
+}
+
 #[test]
-fn sealed_segment_of_a_compacted_log_is_listed_at_once() {
-    let mut world = five_segments("compact");
-    for value in ["f", "g", "h"] {
-        world.produce(1, 0, -1, value);
-        world.run();
+fn lost_inventory_hides_no_missing_segment() {
+    let losses: [fn(&mut Disk); 4] = [
+        |disk| disk.media.unlink(FILE).expect("a file"),
+        |disk| edit(disk, "", FILE, |it| it[40] ^= 1),
+        |disk| {
+            edit(disk, "", RECOVERY_POINTS, |it| {
+                *it.iter_mut().nth_back(1).expect("a digit") ^= 1
+            })
+        },
+        |disk| {
+            [FILE, RECOVERY_POINTS]
+                .iter()
+                .for_each(|it| disk.media.unlink(it).expect("a file"))
+        },
+    ];
+    for lose in losses {
+        let (mut disk, cluster) = without_third_segment();
+        lose(&mut disk);
+        let mut world = start(disk, cluster, true);
+        assert_eq!(world.holes(), [(2, 3)]);
+        assert_eq!(world.unserved(5), [2]);
     }
-    let (mut disk, cluster) = end(world, false);
-    remove_segment(&mut disk, 6);
-    assert_eq!(start(disk, cluster, false).holes(), [(6, 7)]);
+}
+
+#[test]
+fn gap_that_kafka_has_left_is_no_loss_even_after_the_inventory_is_lost() {
+    let (mut disk, cluster) = without_third_segment();
+    disk.put("", RECOVERY_POINTS, b"0\n1\nt 0 5\n");
+    let mut world = start(disk, cluster, true);
+    for is_clean in [false, true, false] {
+        world.pass(120_000);
+        assert_eq!(world.holes(), []);
+        assert_eq!(world.all(1, 0).len(), 4);
+        let (mut disk, cluster) = end(world, is_clean);
+        disk.media.unlink(FILE).expect("a file");
+        world = start(disk, cluster, is_clean);
+    }
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use ottla_log::inventory::FILE;
-use ottla_machine::limits;
-use ottla_media::Media;
+use ottla_log::inventory::{FILE, InventoryFile};
+use ottla_machine::{Offset, limits};
+use ottla_media::{Fate, Media};
 
 use crate::cluster::Cluster;
+use crate::disk::Disk;
+use crate::inventory::save_inventory;
 use crate::world::{Setting, World, at, recovery_points};
 
 const PARTITIONS: i32 = 1000;
@@ -130,4 +132,92 @@ fn inventory_is_saved_although_offsets_change_faster_than_they_are_collected() {
         versions.extend(world.disk.bytes(FILE));
     }
     assert!(versions.len() > 2, "{} versions", versions.len());
+}
+
+/// A shard whose inventory lists a record in each of these partitions.
+fn listed(partitions: i32) -> World {
+    let mut cluster = Cluster::new();
+    cluster.topic("many", 1, partitions);
+    let mut world = World::over(Media::new(1 << 30), cluster, Setting::default());
+    world.every = 500;
+    let mut world = world.up();
+    for index in 0..partitions {
+        world.produce(1, index, -1, "first");
+    }
+    world.run();
+    // A checkpoint replaces the file.
+    world.pass(60_000);
+    world
+}
+
+fn listed_end(disk: &Disk, index: i32) -> Offset {
+    let file = InventoryFile::parse(&disk.bytes(FILE).expect("it is saved"));
+    let entries = file.expect("it is valid").entries;
+    entries[&("many".to_owned(), index)].log.end
+}
+
+#[test]
+fn save_of_the_inventory_writes_only_the_entries_that_have_changed() {
+    let bytes_per_save = |partitions| {
+        let mut world = listed(partitions);
+        world.inventory_bytes = 0;
+        for index in 0..40 {
+            world.produce(1, index, -1, "second");
+            save_inventory(&mut world);
+            assert_eq!(listed_end(&world.disk, index), Offset(2));
+        }
+        world.inventory_bytes / 40
+    };
+    let bytes = bytes_per_save(60);
+    assert!(bytes < 200, "{bytes}");
+    assert_eq!(bytes_per_save(240), bytes);
+}
+
+#[test]
+fn appends_at_most_double_the_inventory() {
+    let mut world = listed(40);
+    let size = |world: &World| world.disk.bytes(FILE).expect("it is saved").len();
+    let replaced = size(&world);
+    world.inventory_bytes = 0;
+    for _ in 0..100 {
+        world.produce(1, 0, -1, "more");
+        save_inventory(&mut world);
+        assert!(size(&world) <= 2 * replaced);
+    }
+    assert!(world.inventory_bytes < 100 * 400);
+}
+
+#[test]
+fn power_loss_during_an_append_leaves_one_version_of_the_inventory() {
+    let mut world = listed(40);
+    world.produce(1, 7, -1, "second");
+    world.run();
+    world.now = at(world.now.wall.0 + ottla_shard::limits::INVENTORY_DELAY_MS);
+    world.settle();
+    let mut ends = BTreeSet::new();
+    while !world.is_idle() {
+        world.happen();
+        world.settle();
+        for _ in 0..8 {
+            let disk = Disk::over(world.disk.media.clone()).cut(&mut world.rng);
+            ends.insert(listed_end(&disk, 7));
+        }
+    }
+    assert_eq!(ends, BTreeSet::from([Offset(1), Offset(2)]));
+    world.disk.media.power_cut(|_| Fate::Old);
+    assert_eq!(listed_end(&world.disk, 7), Offset(2));
+}
+
+#[test]
+fn inventory_that_another_program_has_changed_is_replaced() {
+    for is_removed in [true, false] {
+        let mut world = listed(40);
+        match is_removed {
+            true => world.disk.media.unlink(FILE).expect("a file"),
+            false => world.disk.put("", FILE, b"junk"),
+        }
+        world.produce(1, 7, -1, "second");
+        save_inventory(&mut world);
+        assert_eq!(listed_end(&world.disk, 7), Offset(2));
+    }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_log::LogJob;
 use ottla_log::checkpoint::parse_offsets;
+use ottla_log::inventory;
 use ottla_machine::{
     Dir, DiskOp, DiskOutput, Effect, Effects, Event, Fault, File, Job, LeaderEpoch, Level, Machine,
     Now, Offset, Op, Output, Parts, Rng, Ticket, Time, WallMs, limits,
@@ -133,6 +134,8 @@ pub struct World {
     pub stopped: Option<bool>,
     /// The most partitions a settle has visited since this was set to 0.
     pub visited: u64,
+    /// The bytes written to inventories and their temporary files.
+    pub inventory_bytes: usize,
     /// The interval of the invariant check in steps. It is above 1 only with very many replicas.
     pub every: u64,
     steps: u64,
@@ -175,6 +178,7 @@ impl World {
             placed: Vec::new(),
             stopped: None,
             visited: 0,
+            inventory_bytes: 0,
             every: 1,
             steps: 0,
             names: BTreeMap::new(),
@@ -433,6 +437,11 @@ impl World {
             }
             Pending::Issued(op, what) => {
                 let file = file_of(&what);
+                if let DiskOp::Write { file, bytes, .. } = &what
+                    && (self.disk.opened.get(file)).is_some_and(|it| it.contains(inventory::FILE))
+                {
+                    self.inventory_bytes += bytes.iter().map(Bytes::len).sum::<usize>();
+                }
                 let result = self.disk.perform(what);
                 self.pending.push_back(Pending::Ended(op, file, result));
             }

@@ -38,8 +38,6 @@ pub struct Loss {
     pub is_unlisted: bool,
     /// Whether the replica moreover looks complete, so that it need not wait for the others.
     pub is_traceless: bool,
-    /// The first offset of such a loss in a compacted log, until the node has opened that log.
-    pub unlisted_gap: Option<i64>,
 }
 
 /// A file that a fault has changed or removed.

@@ -224,10 +224,7 @@ impl Opener {
         if let Some(name) = partition.set_aside_name() {
             log.set_aside_in(name);
         }
-        let entry = partition.inventory_entry(dirs);
-        if let Some(entry) = entry {
-            log.check_against(entry.log.clone());
-        }
+        log.check_against(partition.stored_inventory(dirs));
         if let Some(peers) = partition.peers(dirs) {
             log.rely_on(peers);
         }
