@@ -81,8 +81,7 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     };
     // Other clients have no use for Ottla's own APIs, and some keep the keys in an array.
     let is_ottla = request.client_software_name == "ottla";
-    let is_kafkas = |code| ApiKey::from_i16(code).is_some_and(ApiKey::is_kafkas);
-    (response.api_keys).retain(|api| is_ottla || is_kafkas(api.api_key));
+    (response.api_keys).retain(|api| is_ottla || is_kafkas(api));
     response.api_keys.sort_by_key(|api| api.api_key);
     if call.version >= 3 {
         let lowest = if call.version == 3 { 1 } else { 0 };
@@ -108,6 +107,10 @@ fn start(context: &mut RequestContext, _: Now, call: ApiCall) -> Result<ApiOutco
     Ok(ApiOutcome::Now(
         context.encode(&call, |w, version| response.encode(w, version)),
     ))
+}
+
+fn is_kafkas(api: &ApiVersion) -> bool {
+    ApiKey::from_i16(api.api_key).is_some_and(ApiKey::is_kafkas)
 }
 
 /// The APIs of a controller listener or a broker listener.

@@ -519,10 +519,8 @@ impl Peers {
                 PeerResult::Repair(repair_fetch::read_result(result.ok()))
             }
             (PeerCall::Cluster(at), result) => {
-                let read = result.ok();
-                let read = read
-                    .and_then(|(version, body)| describe_cluster::read_response(version, &body));
-                PeerResult::Cluster(at, read)
+                let decode = |(v, body): (i16, Bytes)| describe_cluster::read_response(v, &body);
+                PeerResult::Cluster(at, result.ok().and_then(decode))
             }
             (PeerCall::EndOffsets(request), result) => {
                 let offsets = result

@@ -90,8 +90,8 @@ impl Log {
         })
     }
 
-    /// Records an operator's statement about such a transaction, which starts at `first`. A statement
-    /// about any other transaction has no effect.
+    /// Records an operator's statement about such a transaction, which starts at `first`. A
+    /// statement about any other transaction has no effect.
     pub fn state_outcome(&mut self, first: Offset, ending: Ending) {
         let mut unknown = self.scrub.unknown_outcomes.iter_mut();
         if let Some(it) = unknown.find(|it| it.transaction.first == first) {

@@ -293,12 +293,8 @@ impl QueryEvaluator<'_> {
                 current_leader_epoch,
                 ..
             } => {
-                validate_reader(
-                    partition,
-                    replica,
-                    Source::Nearest(None),
-                    current_leader_epoch,
-                )?;
+                let source = Source::Nearest(None);
+                validate_reader(partition, replica, source, current_leader_epoch)?;
                 Ok(Answer::LogEnd(log_end(replica)))
             }
             Query::DeleteRecords { before } => delete_records(partition, replica, before, pending),

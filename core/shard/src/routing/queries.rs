@@ -72,23 +72,7 @@ impl Shard {
             Ok(slot) => slot,
             Err(error) => return self.respond(query.requester, Answer::error(error, None), fx),
         };
-        if let QueryKind::Read(read) = &query.kind
-            && let Isolation::Replica(follower) = read.isolation
-            && follower.node != REPAIRING_REPLICA
-        {
-            self.on_follower_fetch(now, slot, follower, read, fx);
-        }
-        if let QueryKind::Other(
-            _,
-            Query::LogEnd {
-                by,
-                current_leader_epoch,
-                log_start,
-            },
-        ) = query.kind
-        {
-            self.on_replica_request(now, slot, (by, current_leader_epoch), log_start, fx);
-        }
+        self.learn_from_replica(now, slot, &query.kind, fx);
         let partition = &self.partitions[slot];
         let evaluator = QueryEvaluator {
             partition,
@@ -129,6 +113,30 @@ impl Shard {
             self.after_remote_query(now, slot, &query.kind, &answer, fx);
         }
         self.respond(query.requester, answer, fx);
+    }
+
+    /// Another replica's fetch or probe shows its own state.
+    fn learn_from_replica(&mut self, now: Now, slot: u32, kind: &QueryKind, fx: &mut ShardEffects) {
+        match *kind {
+            QueryKind::Read(ref read) => {
+                if let Isolation::Replica(follower) = read.isolation
+                    && follower.node != REPAIRING_REPLICA
+                {
+                    self.on_follower_fetch(now, slot, follower, read, fx);
+                }
+            }
+            QueryKind::Other(
+                _,
+                Query::LogEnd {
+                    by,
+                    current_leader_epoch,
+                    log_start,
+                },
+            ) => {
+                self.on_replica_request(now, slot, (by, current_leader_epoch), log_start, fx);
+            }
+            QueryKind::Other(..) => {}
+        }
     }
 
     pub(super) fn on_blocked(

@@ -449,7 +449,8 @@ impl Attempt {
         }
     }
 
-    /// Closes the files of the scan and the copy. If the log is not open, its next opening removes the copy.
+    /// Closes the files of the scan and the copy. If the log is not open, its next opening removes
+    /// the copy.
     pub fn discard_copy(
         &mut self,
         is_open: bool,
