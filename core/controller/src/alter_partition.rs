@@ -11,7 +11,8 @@
 //!   Another member then becomes the leader. A broker does this when its disk stalls or fills.
 //!   The only member may propose one eligible leader replica instead, which has all committed
 //!   records. A broker does this when its followers cannot pass an uncommitted hole.
-//! - Unlike in Kafka, a follower may send a proposal too; see [`crate::follower_proposals`].
+//! - Unlike in Kafka, a follower may send a proposal too; see [`crate::follower_proposals`] and
+//!   [`crate::audits`].
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use crate::election::{ElectionRules, change};
 use crate::membership::{is_online, registered, rules};
 use crate::soft::ControllerSoftState;
 use crate::view::DecisionContext;
-use crate::{ApiError, IsrChange, IsrState, follower_proposals};
+use crate::{ApiError, IsrChange, IsrState, audits, follower_proposals};
 
 /// Returns the result for each partition.
 pub(crate) fn decide(
@@ -58,6 +59,11 @@ fn alter(
     let partition = image.partition(topic.id, requested.index);
     let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     validate_leader_epoch(partition, requested)?;
+    if audits::is_report(partition, broker, requested) {
+        let record = audits::decide(image, ctx, topic, requested)?;
+        draft.push(MetadataRecord::PartitionChange(record));
+        return Ok(());
+    }
     if partition.leader != broker {
         let record = follower_proposals::decide(image, soft, ctx, topic, broker, requested)?;
         draft.push(MetadataRecord::PartitionChange(record));

@@ -1,14 +1,17 @@
 //! Deletes topics and their configs, by name or id, in one batch. Brokers remove the files when
-//! they see the deletion.
+//! they see the deletion. One that is down finds it later, as a [`TopicDeletion`].
 
 use std::collections::BTreeSet;
 
+use ottla_metadata::TopicDeletion;
 use ottla_protocol::messages::{MetadataRecord, RemoveTopicRecord};
 use ottla_protocol::{ErrorCode, Uuid};
 
 use crate::draft::Draft;
 use crate::view::DecisionContext;
-use crate::{ApiError, DeletedTopic, choices, durability, first_epochs, state_topics, tiering};
+use crate::{
+    ApiError, DeletedTopic, choices, durability, first_epochs, limits, state_topics, tiering,
+};
 
 /// Returns the result for each item of the request.
 pub(crate) fn decide(
@@ -41,6 +44,12 @@ pub(crate) fn decide(
                 durability::forget(draft, topic_id);
                 first_epochs::record_deletion(draft, topic_id);
                 choices::set_origin(draft, topic_id, None);
+                let deletion = TopicDeletion {
+                    offset: draft.first_offset(),
+                    topic_id,
+                    name: &name,
+                };
+                draft.push(deletion.record(true));
                 let removed = RemoveTopicRecord { topic_id };
                 draft.push(MetadataRecord::RemoveTopic(removed));
                 results.push((Some(name), topic_id, Ok(())));
@@ -48,7 +57,20 @@ pub(crate) fn decide(
             Err(error) => results.push((name, id, Err(error))),
         }
     }
+    forget_oldest_deletions(draft);
     results
+}
+
+fn forget_oldest_deletions(draft: &mut Draft) {
+    let mut deletions = Vec::from_iter(draft.image().topic_deletions());
+    let excess = deletions.len().saturating_sub(limits::TOPIC_DELETIONS);
+    if 0 < excess {
+        deletions.select_nth_unstable(excess);
+    }
+    let records = Vec::from_iter(deletions[..excess].iter().map(|it| it.record(false)));
+    for record in records {
+        draft.push(record);
+    }
 }
 
 fn find(

@@ -36,6 +36,8 @@ pub(crate) struct ElectionRules<'a> {
     pub(crate) may_lead: &'a dyn Fn(NodeId) -> bool,
     /// A broker that shut down uncleanly, and so may have lost its latest writes.
     pub(crate) stopped_uncleanly: Option<NodeId>,
+    /// Whether a remaining replica has just reported its [audit](crate::audits).
+    pub(crate) is_audited: bool,
     /// The brokers and their directories.
     pub(crate) image: &'a Image,
 }
@@ -45,6 +47,17 @@ impl ElectionRules<'_> {
     fn is_leaving(&self, node: NodeId) -> bool {
         let broker = self.image.broker(node);
         broker.is_some_and(|it| it.in_controlled_shutdown && !it.fenced)
+    }
+
+    /// The final assignment and its ISR, if a reassignment may complete with this ISR.
+    fn completed(
+        &self,
+        assignment: &Assignment,
+        partition: &Partition,
+        isr: &[NodeId],
+    ) -> Option<(Assignment, Vec<NodeId>)> {
+        let completed = assignment.completed(partition, isr, self.min_isr);
+        completed.filter(|_| self.is_audited || !assignment.needs_audit(self.image))
     }
 }
 
@@ -58,7 +71,7 @@ pub(crate) fn change(
     let is_reassigning = !(partition.adding.is_empty() && partition.removing.is_empty());
     let completed = |isr: &[NodeId]| {
         let assignment = is_reassigning.then(|| Assignment::of(partition))?;
-        assignment.completed(partition, isr, rules.min_isr)
+        rules.completed(&assignment, partition, isr)
     };
     if let Some((assignment, isr)) = completed(isr) {
         return assign(partition, Some(assignment), &isr, rules);
@@ -82,7 +95,7 @@ pub(crate) fn change_to(
     isr: &[NodeId],
     rules: &ElectionRules<'_>,
 ) -> Option<PartitionChangeRecord> {
-    match assignment.completed(partition, isr, rules.min_isr) {
+    match rules.completed(&assignment, partition, isr) {
         Some((assignment, isr)) => assign(partition, Some(assignment), &isr, rules),
         None => assign(partition, Some(assignment), isr, rules),
     }

@@ -36,6 +36,7 @@ mod alter_configs;
 mod alter_partition;
 mod alter_partition_reassignments;
 mod assign_replicas_to_dirs;
+mod audits;
 mod balance;
 mod bootstrap;
 mod broker_heartbeat;
@@ -92,6 +93,7 @@ pub use messages::{
     IsrChange, IsrState, NewPartitions, NewTopic, QuorumMembers, Reassignment, Registration,
     Request, Response, refusal,
 };
+pub use reassignment::REASSIGNMENT_AUDIT;
 pub use replication_defaults::is_one_disk_chosen;
 pub use security_messages::{
     CreatedToken, NewToken, QuotaAlteration, QuotaValue, SaltedPassword, ScramAlteration,

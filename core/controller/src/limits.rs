@@ -70,6 +70,10 @@ pub const DEMOTION_MS: i64 = 15 * 60_000;
 /// The limit up to which that time doubles.
 pub const DEMOTION_MAX_MS: i64 = 24 * 60 * 60_000;
 
+/// The deleted topics that the metadata lists for brokers that were down. Every node keeps them in
+/// memory, and every request that deletes a topic visits them.
+pub const TOPIC_DELETIONS: usize = 2_000;
+
 /// How long the metadata lists a deleted tiered topic, at least: one day.
 pub const REMOTE_DELETION_MS: i64 = 86_400_000;
 

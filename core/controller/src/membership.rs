@@ -237,6 +237,7 @@ pub(crate) fn rules<'a>(
         unclean,
         may_lead: &|_| false,
         stopped_uncleanly: None,
+        is_audited: false,
         image,
     }
 }

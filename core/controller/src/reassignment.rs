@@ -7,6 +7,8 @@
 //! | moving | an ISR with all adding replicas | stable: the new ones, in a new leader epoch |
 //! | moving | it is cancelled | stable: the original replicas |
 //!
+//! - Audit: a reassignment that adds no replica also waits for an [audit](crate::audits), unless
+//!   the auditor's broker runs Kafka or an earlier release.
 //! - Safe removal: a replica is removed only if a remaining replica is in sync. If the replication
 //!   factor decreases, all remaining replicas must be (KAFKA-19975).
 //! - Min ISR: completing a reassignment never takes a partition below `min.insync.replicas`. Kafka
@@ -14,7 +16,10 @@
 //!   not remove an eligible leader replica either: that is one of the last complete copies.
 
 use ottla_machine::NodeId;
-use ottla_metadata::Partition;
+use ottla_metadata::{Image, Partition};
+
+/// The supported feature of a broker that audits its replicas. It is never finalized.
+pub const REASSIGNMENT_AUDIT: &str = "ottla.reassignment.audit";
 
 /// The replicas of a partition, including any reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +73,15 @@ impl Assignment {
     /// Whether a reassignment is in progress.
     pub(crate) fn is_reassigning(&self) -> bool {
         !(self.adding.is_empty() && self.removing.is_empty())
+    }
+
+    /// Whether the reassignment has a [`Partition::auditor`] that can report.
+    pub(crate) fn needs_audit(&self, image: &Image) -> bool {
+        let auditor = self.replicas.iter().find(|it| !self.removing.contains(it));
+        let broker = auditor.and_then(|it| image.broker(*it));
+        let can_audit =
+            broker.is_some_and(|it| it.features.iter().any(|it| it.name == REASSIGNMENT_AUDIT));
+        self.adding.is_empty() && can_audit
     }
 
     /// The final assignment and its ISR, if `isr` allows the reassignment to complete.

@@ -96,6 +96,16 @@ impl Partition {
         self.replicas.len() - self.replicas.iter().filter(coming).count()
     }
 
+    /// The first remaining replica of a reassignment that only removes replicas. It verifies its
+    /// log before the reassignment completes.
+    pub fn auditor(&self) -> Option<NodeId> {
+        if self.removing.is_empty() || !self.adding.is_empty() {
+            return None;
+        }
+        let mut replicas = self.replicas.iter().copied();
+        replicas.find(|it| !self.removing.contains(it))
+    }
+
     /// Whether the replica on `broker` is in one of the log directories that the broker has online
     /// (KIP-858). A replica without an assigned directory counts as online.
     pub fn is_in_online_dir(&self, broker: &Broker) -> bool {

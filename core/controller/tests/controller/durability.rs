@@ -96,8 +96,8 @@ fn switch_to_durable_does_not_concern_later_incarnations() {
     world.send(Request::DeleteTopics { topics });
     assert_eq!(
         world.image().configs().count(),
-        entries - 3 + 1,
-        "the deletion adds the unused leader epoch"
+        entries - 3 + 2,
+        "the deletion adds its own entry and the unused leader epoch"
     );
 }
 

@@ -1,11 +1,12 @@
 //! Partition reassignment, as `kafka-reassign-partitions.sh` requests it.
 
-use ottla_controller::{IsrChange, Reassignment, Request, Response};
+use ottla_controller::{IsrChange, REASSIGNMENT_AUDIT, Reassignment, Request, Response};
 use ottla_machine::{NodeId, Offset};
 use ottla_metadata::Partition;
 use ottla_protocol::{ErrorCode, Uuid};
 
-use crate::world::{ONE, TWO, World, alive, code};
+use crate::durability::join;
+use crate::world::{ONE, TWO, World, alive, code, registration};
 
 const THREE: NodeId = NodeId(3);
 
@@ -48,9 +49,13 @@ fn reassign_as(
 
 /// Proposes an ISR as the leader, and returns the error code.
 fn in_sync(world: &mut World, id: Uuid, isr: &[NodeId]) -> Option<ErrorCode> {
+    let leader = world.partition(id, 0).leader;
+    propose(world, id, leader, isr)
+}
+
+fn propose(world: &mut World, id: Uuid, broker: NodeId, isr: &[NodeId]) -> Option<ErrorCode> {
     let partition = world.partition(id, 0);
-    let leader = world.image().broker(partition.leader).unwrap();
-    let (broker, epoch) = (leader.id, leader.epoch);
+    let epoch = world.image().broker(broker).unwrap().epoch;
     let change = IsrChange {
         topic_id: id,
         index: 0,
@@ -297,4 +302,56 @@ fn removed_last_known_leader_is_not_elected_when_it_is_added_again() {
     beat(&mut world, THREE, false);
     reassign(&mut world, 0, Some(&[3, 4])).unwrap();
     assert!(!world.partition(id, 0).has_leader());
+}
+
+/// Three brokers that audit their replicas, and a topic with these replicas.
+fn auditing(replicas: &[i32]) -> (World, Uuid) {
+    let mut world = World::fresh(&[]);
+    for node in [ONE, TWO, THREE] {
+        join(&mut world, registration(node, 1, -1), &[REASSIGNMENT_AUDIT]);
+    }
+    let id = world.topic("t", &[replicas]);
+    (world, id)
+}
+
+#[test]
+fn reassignment_that_adds_no_replica_waits_for_the_audit_of_a_remaining_one() {
+    for (auditor, other) in [(ONE, TWO), (TWO, ONE)] {
+        let (mut world, id) = auditing(&[1, 2]);
+        reassign(&mut world, 0, Some(&[auditor.0])).unwrap();
+        // Neither the replica that is being removed nor a change of the ISR completes it.
+        propose(&mut world, id, other, &[ONE, TWO]);
+        beat(&mut world, other, true);
+        assert_eq!(world.partition(id, 0).removing, [other]);
+        assert_eq!(propose(&mut world, id, auditor, &[auditor]), None);
+        let done = world.partition(id, 0);
+        assert_eq!((done.replicas, done.leader), (vec![auditor], auditor));
+    }
+}
+
+#[test]
+fn follower_that_has_audited_its_replica_takes_over_from_a_removed_leader() {
+    let (mut world, id) = auditing(&[1, 2, 3]);
+    reassign(&mut world, 0, Some(&[3, 2])).unwrap();
+    assert_eq!(propose(&mut world, id, THREE, &[ONE, TWO, THREE]), None);
+    let done = world.partition(id, 0);
+    assert_eq!((done.replicas, done.leader), (vec![THREE, TWO], THREE));
+}
+
+#[test]
+fn audit_does_not_complete_a_reassignment_whose_remaining_replica_lags() {
+    let (mut world, id) = auditing(&[1, 2, 3]);
+    assert_eq!(in_sync(&mut world, id, &[ONE, THREE]), None);
+    reassign(&mut world, 0, Some(&[1, 2])).unwrap();
+    let rejected = propose(&mut world, id, ONE, &[ONE, THREE]);
+    assert_eq!(rejected, Some(ErrorCode::OperationNotAttempted));
+    assert_eq!(world.partition(id, 0).removing, [THREE]);
+}
+
+#[test]
+fn reassignment_that_adds_a_replica_needs_no_audit() {
+    let (mut world, id) = auditing(&[1, 2]);
+    reassign(&mut world, 0, Some(&[1, 3])).unwrap();
+    assert_eq!(in_sync(&mut world, id, &[ONE, TWO, THREE]), None);
+    assert_eq!(world.partition(id, 0).replicas, [ONE, THREE]);
 }

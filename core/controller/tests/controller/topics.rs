@@ -379,8 +379,8 @@ fn topics_are_deleted_by_name_or_by_id() {
     );
     assert_eq!(
         world.log.batches,
-        [9],
-        "three removals, their origins and their unused leader epochs are one batch"
+        [12],
+        "three removals, their entries, origins and unused leader epochs are one batch"
     );
     assert_eq!(world.image().topic_count(), 0);
     assert!(world.image().config(&Resource::topic("c")).is_none());
@@ -476,7 +476,8 @@ fn recreated_topic_starts_above_every_leader_epoch_of_its_predecessor() {
         let topics = vec![(None, id)];
         world.send(Request::DeleteTopics { topics });
         // The unused leader epoch replaces the origin of the topic's replication factor.
-        assert_eq!(world.image().configs().count(), entries);
+        let deletions = world.image().topic_deletions().count();
+        assert_eq!(world.image().configs().count(), entries + deletions);
         id = world.topic("t", &[&[1]]);
         let topics = vec![ottla_controller::NewPartitions {
             name: "t".to_owned(),
@@ -512,4 +513,35 @@ fn names_that_differ_in_case_collide_only_if_a_broker_ignores_case() {
         ErrorCode::InvalidRequest
     );
     assert_eq!(named(&mut world, "Others"), ErrorCode::None);
+}
+
+#[test]
+fn metadata_lists_only_the_latest_deleted_topics() {
+    let mut world = World::one_broker(&[]);
+    let first = world.topic("first", &[&[1]]);
+    let second = world.topic("second", &[&[1]]);
+    let name = |world: &World, id: Uuid| {
+        let deletion = world.image().topic_deletion(id.0);
+        deletion.map(|it| it.name.to_owned())
+    };
+    for id in [first, second] {
+        assert_eq!(name(&world, id), None);
+        let topics = vec![(None, id)];
+        world.send(Request::DeleteTopics { topics });
+    }
+    assert_eq!(name(&world, first).as_deref(), Some("first"));
+
+    let limit = ottla_controller::limits::TOPIC_DELETIONS;
+    let others = (1..limit).map(|it| ottla_controller::NewTopic {
+        name: format!("t{it}"),
+        partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    });
+    let created = world.create(others.collect()).into_iter();
+    let topics = created.map(|(name, _)| (Some(name), Uuid::ZERO)).collect();
+    world.send(Request::DeleteTopics { topics });
+    assert_eq!(world.image().topic_deletions().count(), limit);
+    assert_eq!(name(&world, first), None);
+    assert_eq!(name(&world, second).as_deref(), Some("second"));
 }
