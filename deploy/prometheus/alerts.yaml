@@ -115,7 +115,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has truncated records after an unclean election."
+          summary: "{{ $labels.instance }} has truncated records that may have been acknowledged."
           description: The node's log names the directories that have them. Copy those within a day.
       - alert: OttlaCorruptionFound
         # A finding at startup precedes the first scrape, so it is no increase.

@@ -139,7 +139,7 @@ pub const HELP: &[(&str, &str)] = &[
     ("ottla_replicas_refusing_truncation",
         "Followers that keep committed records which their leader has lost, and do not replicate"),
     ("ottla_truncated_bytes_set_aside_total",
-        "Bytes that followers have truncated and set aside after unclean elections"),
+        "Bytes that followers have truncated and set aside as possibly acknowledged"),
     ("ottla_scrubbed_bytes_total",
         "Bytes of segments that the scrubber has verified"),
     ("ottla_scrub_passes_total",

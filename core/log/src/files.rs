@@ -1,7 +1,7 @@
 //! Parsers for a segment's index and snapshot files, for use by inspection tools. They use the same
 //! code as the log itself and do no I/O.
 
-pub use crate::disk::file_names::{FileName, aside_name};
+pub use crate::disk::file_names::{FileName, StrayKind, aside_name};
 pub use crate::producer_state::ProducerEntry;
 
 use ottla_machine::Offset;

@@ -12,7 +12,7 @@
 //! | `reads` | Reads that wait for the disk or a job, and the budget for recent batches. | `limits`, `messages`, `state`, `partition` |
 //! | `coordinator_host` | Loads the coordinators, and delivers their requests. | `limits`, `messages`, `state`, `partition` |
 //! | `replication` | Replica fetchers, ISR changes and truncations. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
-//! | `lifecycle` | Opens replicas, and closes them at shutdown. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
+//! | `lifecycle` | Opens replicas, sets unassigned directories aside, and shuts down. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
 //! | `maintenance` | Retention, compaction, checkpointing and moves between directories. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
 //! | `integrity` | Scrubs replicas, fills their holes, and compares their logs before they lead. | `limits`, `messages`, `state`, `log_dirs`, `partition`, `lifecycle` |
 //! | `monitoring` | Metrics, memory use and read-only views. | `limits`, `messages`, `state`, `log_dirs`, `partition` |
@@ -45,7 +45,7 @@
 //! - A failed Sync is never retried: the log directory goes offline. A failed read of a partition's
 //!   file affects only that partition.
 //! - A settle visits only dirty partitions, and a bounded number of them.
-//! - A directory is never removed unless it certainly belongs to a deleted topic.
+//! - A directory is never removed unless its topic was deleted, or other replicas have replaced it.
 //! - A reader gets only batches from the tail cache, or the very bytes that were verified for it.
 #![forbid(unsafe_code)]
 #![deny(clippy::self_named_module_files)]
@@ -71,12 +71,14 @@ use ottla_machine::{
 };
 
 use coordinator_host::Coordinators;
+use integrity::audits::Audits;
 use integrity::comparison::Comparisons;
 use integrity::repair::{Repairs, Strays};
 use integrity::scrubber::ScrubberState;
 use lifecycle::opener::Opener;
 use lifecycle::shutdown::ShardShutdown;
 use lifecycle::startup_report::StartupReport;
+use lifecycle::unassigned::UnassignedDirectories;
 use log_dirs::disk_space::DiskSpace;
 use log_dirs::journals::Journals;
 pub use log_dirs::log_dir::DirectoryName;
@@ -100,6 +102,7 @@ use reads::block_reads::BlockReads;
 use reads::extractions::Extractions;
 use reads::tail_budget::TailBudget;
 use reads::verified_reads::VerifiedReads;
+use replication::absences::Absences;
 use replication::fetchers::Fetchers;
 use replication::isr::IsrTracker;
 use replication::truncations::Truncations;
@@ -141,7 +144,9 @@ pub struct Shard {
     operations: Operations,
 
     // Subsystems.
+    absences: Absences,
     assignments: DirectoryAssignments,
+    audits: Audits,
     block_reads: BlockReads,
     checkpointer: Checkpointer,
     cleaner: CleanerState,
@@ -167,6 +172,7 @@ pub struct Shard {
     tiering: Option<Box<Tiering>>,
     write_backlogs: WriteBacklogs,
     truncations: Truncations,
+    unassigned: UnassignedDirectories,
     verification_calls: VerificationCalls,
     verified_reads: VerifiedReads,
 }
@@ -183,7 +189,9 @@ impl Default for Shard {
             timers: ShardTimers::default(),
             tickets: Tickets::default(),
             operations: Operations::default(),
+            absences: Absences::default(),
             assignments: DirectoryAssignments::default(),
+            audits: Audits::default(),
             block_reads: BlockReads::new(Switch::default()),
             checkpointer: Checkpointer::default(),
             cleaner: CleanerState::default(),
@@ -207,6 +215,7 @@ impl Default for Shard {
             tiering: None,
             write_backlogs: WriteBacklogs::default(),
             truncations: Truncations::default(),
+            unassigned: UnassignedDirectories::default(),
             verification_calls: VerificationCalls::default(),
             verified_reads: VerifiedReads::default(),
         }
@@ -359,7 +368,7 @@ impl Shard {
             return self.on_log_done(now, op, result, fx);
         }
         match OpKind::of(op.owner) {
-            OpKind::DirectoryRead(dir) => self.on_dir_read(now, dir, op.seq, result, fx),
+            OpKind::DirectoryRead(dir) => self.on_dir_read(dir, op.seq, result, fx),
             OpKind::Sync => {
                 let sync = self.operations.complete(op.seq);
                 if let Err(why) = self.partitions.on_synced(sync, result, &self.dirs, fx) {
@@ -388,7 +397,8 @@ impl Shard {
             }
             OpKind::Extraction | OpKind::Tiering => unreachable!("it reads through a query"),
             OpKind::VerifiedRead(dir) => self.on_verified_read_done(now, (dir, op.seq), result, fx),
-            OpKind::Scrub(_) | OpKind::Repair(_) if !self.is_running() => {}
+            OpKind::Scrub(_) | OpKind::Repair(_) | OpKind::Unassigned(_) if !self.is_running() => {}
+            OpKind::Unassigned(_) => self.on_unassigned_done(now, result, fx),
             OpKind::Scrub(_) => {
                 let result = self.scrubber().on_done(now, op.seq, result, fx);
                 self.on_scrubbed(now, result, fx);

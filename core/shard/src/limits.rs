@@ -63,7 +63,7 @@ pub const VISITS: Limit = Limit::new("replicas visited", STEP_PARTITIONS / 2, 1)
 /// shutdown). Together they use the other half of the budget.
 pub const SLICE: Limit = Limit::new("partitions of a slice", STEP_PARTITIONS / 8, 1);
 
-/// The directories that a startup message lists by name.
+/// The directories that a startup message or `ottla doctor` lists by name.
 pub const NAMED_DIRECTORIES: usize = 10;
 
 /// The time after a clean start during which only requested logs are opened.
@@ -195,7 +195,15 @@ pub const REPORTED_REASON_BYTES: usize = 240;
 /// again. One day gives an operator time to react to the alert.
 pub const STRAY_RETENTION_MS: Limit = Limit::new("ms that a stray stays", 86_400_000, 1);
 
-/// The interval at which that is checked. It is below the default `replica.lag.time.max.ms`.
+/// The directories with truncated records that stay for one partition. A node that keeps restarting
+/// would otherwise collect them.
+pub const TRUNCATED_STRAYS: usize = 4;
+
+/// How long an audit waits for the scrubber or the controller before it repeats its request.
+pub const AUDIT_RETRY_MS: i64 = 1_000;
+
+/// The interval at which the `-stray` directories are checked.
+/// It is below the default `replica.lag.time.max.ms`.
 pub const STRAY_CHECK_MS: i64 = 10_000;
 
 /// The most topics that a scrape reports traffic and sizes for. The largest ones are chosen.

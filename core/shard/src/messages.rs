@@ -573,6 +573,8 @@ pub enum ShardReply {
     RepairFetch(RepairFetch),
     /// The corrupt and lost replicas have changed.
     Corruption(Vec<CorruptReplica>),
+    /// The paths of the first few directories that no replica uses, one per line.
+    UnusedDirectories(String),
     /// This node has become leader of a replicated partition, so its followers will fetch soon.
     Elected,
     /// An ISR proposal for the controller.

@@ -1,5 +1,6 @@
 """Nodes that start with corrupt files, and what an operator sees and does."""
 
+import json
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -113,3 +114,38 @@ def test_doctor_shows_a_repair_of_the_metadata_log(cluster: Cluster, tmp_path: P
     cluster.start(3)
     cli = Cli(tmp_path, cluster.address)
     wait_until(lambda: "__cluster_metadata-0 on broker 3" in cli("doctor", code=None), "the doctor's finding", 60, pause=0.5)
+
+
+def move(cluster: Cluster, tmp_path: Path, replicas: list[int]) -> None:
+    plan = tmp_path / "plan.json"
+    plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "letters", "partition": 0, "replicas": replicas}]}))
+    Cli(tmp_path, cluster.nodes[1].address)("cluster", "rebalance", "--plan", plan, "--reduce-durability", "--apply", "--yes")
+
+
+def test_remaining_replica_is_repaired_before_a_move_removes_the_others(cluster: Cluster, tmp_path: Path) -> None:
+    segments, intact = fill_and_stop(cluster)
+    cluster.start()
+    wait_until(cluster.fully_replicated, "the full ISR", 60, pause=0.1)
+    segments[1].write_bytes(intact.replace(VALUES[4], VALUES[4].upper()))
+    move(cluster, tmp_path, [1])
+    assert segments[1].read_bytes() == intact
+    wait_until(lambda: not segments[2].exists() and not segments[3].exists(), "the removal of the others")
+
+
+def test_broker_that_was_down_sets_a_moved_replica_aside_and_removes_a_deleted_one(cluster: Cluster, tmp_path: Path) -> None:
+    fill_and_stop(cluster)
+    cluster.start()
+    wait_until(cluster.fully_replicated, "the full ISR", 60, pause=0.1)
+    cli, data = Cli(tmp_path, cluster.nodes[1].address), cluster.nodes[3].data
+    cluster.create_topic("gone", 1, 3)
+    cli("produce", "gone", "--value", "private")
+    wait_until((data / "gone-0").exists, "the third replica")
+    cluster.nodes[3].stop()
+    move(cluster, tmp_path, [1, 2])
+    cli("topic", "delete", "gone", "--yes")
+
+    cluster.start(3)
+    [stray] = wait_until(lambda: list(data.glob("letters-0.*-stray")), "the renamed directory")
+    wait_until(lambda: not list(data.glob("gone-0*")), "the removal of the deleted topic")
+    wait_until(lambda: stray.name in str(cli.json("doctor", code=None)), "the doctor's finding", 60, pause=0.5)
+    assert VALUES[0].decode() in cli("log", "dump", *stray.glob("*.log"))

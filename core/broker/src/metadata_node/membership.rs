@@ -15,8 +15,8 @@
 //! | Leaving | it may stop, or the controller does not know it | Left |
 
 use ottla_controller::{
-    AFTER_CRASH, Heartbeat, HeartbeatReply, IGNORES_CASE, READABLE_FEATURES, Registration, Request,
-    Response, STANDBY_TOPICS, TIERED_STORAGE, TOPIC_DURABILITY,
+    AFTER_CRASH, Heartbeat, HeartbeatReply, IGNORES_CASE, READABLE_FEATURES, REASSIGNMENT_AUDIT,
+    Registration, Request, Response, STANDBY_TOPICS, TIERED_STORAGE, TOPIC_DURABILITY,
 };
 use ottla_machine::{NodeId, Now, Offset, Time};
 use ottla_metadata::{ControllerNode, Endpoint, FeatureRange};
@@ -373,6 +373,7 @@ impl Membership {
         let mut features = features();
         features.push(supported(TOPIC_DURABILITY));
         features.push(supported(STANDBY_TOPICS));
+        features.push(supported(REASSIGNMENT_AUDIT));
         if !booted.clean && booted.stopped_epoch.is_some() {
             features.push(supported(AFTER_CRASH));
         }

@@ -284,6 +284,9 @@ impl Broker {
             Some(ShardReply::Fetch(round)) => self.replicate(now, round),
             Some(ShardReply::RepairFetch(fetch)) => self.fetch_for_repair(now, fetch),
             Some(ShardReply::Corruption(report)) => self.front_mut().context.corruption = report,
+            Some(ShardReply::UnusedDirectories(paths)) => {
+                self.front_mut().context.unused_directories = paths;
+            }
             Some(ShardReply::Alter(wish)) => self.metadata_node_mut().alter(now, wish, fx),
             Some(ShardReply::Offline(dir, why)) => self.on_dir_failed(now, dir, why, fx),
             Some(ShardReply::Stopped { clean }) => {

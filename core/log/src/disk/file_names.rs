@@ -1,6 +1,6 @@
 //! The names of the files in a partition directory.
 
-use ottla_machine::Name;
+use ottla_machine::{Name, WallMs};
 
 /// The type of a file in a partition directory, parsed from its name. The number is the offset in
 /// the name.
@@ -114,6 +114,29 @@ pub fn aside_name(directory: &Name, id: &[u8; 16], why: &str) -> Name {
     let rest = format!("-{index}.{id:032x}-{why}");
     let topic = &topic[..topic.floor_char_boundary(255 - rest.len())];
     Name::new(&format!("{topic}{rest}")).expect("the name was truncated to a valid length")
+}
+
+/// The reason why records are in a `-stray` directory. Its name stores the number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StrayKind {
+    /// Other replicas replace them: this one was corrupt or lost, or an election was unclean.
+    Replaced = 0,
+    /// The metadata did not assign their partition to this node.
+    Unassigned = 1,
+    /// A cleanly elected leader lacks them, and may have lost them.
+    Truncated = 2,
+    /// Recovery has removed them from a partition's only replica.
+    OnlyCopy = 3,
+}
+
+impl StrayKind {
+    /// The id for [`aside_name`]: the first half of the topic id, this kind, and the time.
+    pub fn id(self, topic_id: [u8; 16], at: WallMs) -> [u8; 16] {
+        let mut id = topic_id;
+        id[8..].copy_from_slice(&at.0.to_be_bytes());
+        id[8] = self as u8;
+        id
+    }
 }
 
 /// Converts a constant that is known to be a valid name.

@@ -17,9 +17,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, Emit, LeaderEpoch, Level, Offset, ProducerId, sometimes};
+use ottla_machine::{DiskOp, Emit, LeaderEpoch, Level, Offset, ProducerId, WallMs, sometimes};
 
-use crate::disk::file_names::{FileName, aside_name};
+use crate::disk::file_names::{FileName, StrayKind, aside_name};
 use crate::disk::ops::PendingOp;
 use crate::limits::REPAIR_BYTES;
 use crate::open::segment_scan::{Finding, ScanStep, SegmentScan, TrailingHoles};
@@ -352,9 +352,10 @@ impl Opening {
             return;
         }
         let directory = &self.log.directory;
-        // With the topic ID in its name, the directory is removed once the replica is in sync.
-        let mut id = self.peers.map_or([0; 16], |_| directory.topic_id);
-        id[8..].copy_from_slice(&directory.opened_ms.to_be_bytes());
+        let kind = self
+            .peers
+            .map_or(StrayKind::OnlyCopy, |_| StrayKind::Replaced);
+        let id = kind.id(directory.topic_id, WallMs(directory.opened_ms));
         (self.aside).get_or_insert_with(|| aside_name(&directory.name, &id, "stray"));
     }
 

@@ -22,6 +22,15 @@ impl Log {
             allows_gaps: self.config.compact,
         }
     }
+
+    /// The offsets of the first local segment that has batches at or after `from`.
+    pub fn segment_from(&self, from: Offset) -> Option<Range<Offset>> {
+        let from = from.max(self.start);
+        let base = self.segment_base(from).unwrap_or(from);
+        let mut segments = self.segments.range(base.0..).map(|(_, it)| it);
+        let segment = segments.find(|it| 0 < it.size && from < it.end)?;
+        Some(Offset(segment.base)..segment.end)
+    }
 }
 
 impl Audit {

@@ -7,6 +7,7 @@
 //! | part | state | event | next |
 //! |---|---|---|---|
 //! | trust | Confirmed | the log opens with its end in doubt, or its remains are reopened | Unconfirmed |
+//! | | Confirmed | a replica that was silent returns with records after the leader's last | Unconfirmed |
 //! | | any | the metadata shows that the log is complete | Confirmed |
 //! | | any | a follower in doubt catches up in the ISR | Confirmed |
 //! | | Unconfirmed, Waiting | the step `Lead` | Confirmed |
@@ -132,6 +133,12 @@ impl Integrity {
             }
             _ => Trust::Unconfirmed,
         };
+    }
+
+    /// A replica that was silent during the succession has returned with a log that continues the
+    /// leader's. The leader has written nothing, so it repeats its succession.
+    pub fn on_longer_log_returned(&mut self) {
+        self.trust = self.trust.doubted();
     }
 
     /// The elected replica has appended records of another one.

@@ -1,7 +1,7 @@
 //! The scrubber verifies the segments of open logs, reading them from the disk itself. Each log
-//! directory has two lanes. The periodic one verifies each log once per `log.scrub.interval.ms`, at
-//! `log.scrub.bytes.per.second`. The urgent one verifies, at full speed, the segments in which a
-//! read has failed.
+//! directory has three lanes. The periodic one verifies each log once per `log.scrub.interval.ms`,
+//! at `log.scrub.bytes.per.second`. The urgent one verifies, at full speed, the segments in which a
+//! read has failed. The third verifies those that audits request, at full speed too.
 //!
 //! | a lane | event | next |
 //! |---|---|---|
@@ -18,7 +18,7 @@
 //!   stays at the first hole, which the next process would not know otherwise.
 //! - A result is dropped if the log has closed, or has deleted or replaced the segment.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use ottla_log::{CorruptRange, Log, LogJob, SegmentFile, Verification};
@@ -76,6 +76,8 @@ enum LaneWork {
     Periodic(Pass),
     /// The slots whose logs have suspect segments.
     Urgent(VecDeque<u32>),
+    /// The base offset of one segment for each slot.
+    Requested(BTreeMap<u32, Offset>),
 }
 
 #[derive(Clone, Debug)]
@@ -114,6 +116,7 @@ impl ScrubberState {
             let periodic = LaneWork::Periodic(Pass::default());
             self.lanes.push(lane(periodic, now.mono.after_ms(delay_ms)));
             (self.lanes).push(lane(LaneWork::Urgent(VecDeque::new()), Time::ZERO));
+            (self.lanes).push(lane(LaneWork::Requested(BTreeMap::new()), Time::ZERO));
         }
     }
 
@@ -135,6 +138,16 @@ impl ScrubberState {
         self.schedule(timers);
     }
 
+    /// Queues a segment at full speed. The request is dropped if that is being compacted.
+    pub fn request(&mut self, slot: u32, dir: usize, base: Offset, timers: &mut ShardTimers) {
+        for lane in self.lanes.iter_mut().filter(|it| it.dir == dir) {
+            if let LaneWork::Requested(segments) = &mut lane.work {
+                segments.insert(slot, base);
+            }
+        }
+        self.schedule(timers);
+    }
+
     pub fn inspect(&self, out: &mut dyn Inspect) {
         out.counter("ottla_scrubbed_bytes_total", &[], self.bytes);
         out.counter("ottla_scrub_passes_total", &[], self.passes);
@@ -144,6 +157,7 @@ impl ScrubberState {
         let has_work = match &lane.work {
             LaneWork::Periodic(_) => 0 < self.rate,
             LaneWork::Urgent(slots) => !slots.is_empty(),
+            LaneWork::Requested(segments) => !segments.is_empty(),
         };
         (lane.in_flight.is_none() && (has_work || lane.scan.is_some())).then_some(lane.resume_at)
     }
@@ -220,6 +234,7 @@ impl Scrubber<'_> {
         let next = match lane.work {
             LaneWork::Periodic(_) => self.next_in_pass(now, at, fx),
             LaneWork::Urgent(_) => self.next_suspect(at),
+            LaneWork::Requested(_) => self.next_requested(at),
         };
         if let Some((slot, (segment, verification))) = next {
             let scan = Scan {
@@ -249,6 +264,17 @@ impl Scrubber<'_> {
         slots.extend(log.has_suspects().then_some(slot));
         let found = log.verify_from(base).filter(|(it, _)| it.base == base);
         Some((slot, found?))
+    }
+
+    fn next_requested(&mut self, at: usize) -> Option<(u32, (SegmentFile, Verification))> {
+        let lane = &mut self.state.lanes[at];
+        let LaneWork::Requested(segments) = &mut lane.work else {
+            return None;
+        };
+        let (slot, base) = segments.pop_first()?;
+        let partition = self.partitions.get(slot).filter(|it| it.dir == lane.dir)?;
+        let found = partition.open_log()?.verify_from(base);
+        Some((slot, found.filter(|(it, _)| it.base == base)?))
     }
 
     /// Searches one slice of the slots for the next segment of the pass.

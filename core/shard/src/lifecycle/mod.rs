@@ -3,3 +3,4 @@
 pub(crate) mod opener;
 pub(crate) mod shutdown;
 pub(crate) mod startup_report;
+pub(crate) mod unassigned;

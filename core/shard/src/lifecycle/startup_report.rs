@@ -1,16 +1,13 @@
 //! Summarizes what startup found, with one log line for each kind of finding: open transactions,
 //! replicas in missing log directories, and directories that belong to no topic. The last are left
-//! in place; Kafka would rename them and would not serve them either.
+//! in place (`unassigned`); Kafka would rename them and would not serve them either.
 
 use std::fmt;
-use std::ops::Bound;
 
-use ottla_machine::{Emit, Level, Name, Spend};
+use ottla_machine::{Emit, Level, Name};
 
-use super::opener::Opener;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::Partition;
-use crate::state::metadata_cache::MetadataCache;
 use crate::{ShardEffects, limits};
 
 /// The findings so far.
@@ -22,9 +19,6 @@ pub(crate) struct StartupReport {
     elsewhere: Findings,
     logged: bool,
     orphans: Findings,
-    /// The last directory that the scan for orphans has seen.
-    scanned: Option<Name>,
-    scan_done: bool,
 }
 
 /// A count, with the first few items by name.
@@ -66,41 +60,13 @@ impl StartupReport {
         }
     }
 
-    /// Whether the scan for orphans can continue. It needs a completely applied image.
-    pub fn has_work(&self, metadata: &MetadataCache) -> bool {
-        !self.scan_done && metadata.is_applied()
+    pub fn on_orphan(&mut self, name: &Name) {
+        self.orphans.add(name);
     }
 
-    /// Scans one slice of the unopened directories for orphans, and logs them after the last one.
-    /// `copies` returns the orphans among the partial copies of moves.
-    pub fn scan_some(
-        &mut self,
-        metadata: &MetadataCache,
-        opener: &Opener,
-        copies: impl FnOnce() -> Vec<Name>,
-        fx: &mut ShardEffects,
-    ) {
-        if !self.has_work(metadata) {
-            return;
-        }
-        let from = self
-            .scanned
-            .take()
-            .map_or(Bound::Unbounded, Bound::Excluded);
-        let (limit, mut seen) = (limits::SLICE.of(fx.switch()), 0);
-        for (name, is_claimed) in opener.unopened(from).take(limit) {
-            seen += 1;
-            if !is_claimed {
-                self.orphans.add(name);
-            }
-            self.scanned = Some(name.clone());
-        }
-        fx.spend(Spend::Partitions, seen);
-        self.scan_done = seen < limit;
-        if self.scan_done {
-            copies().into_iter().for_each(|it| self.orphans.add(it));
-        }
-        if let Some((count, names)) = self.orphans.summary().filter(|_| self.scan_done) {
+    /// Logs the directories that are left in place, once all are known.
+    pub fn log_orphans(&self, fx: &mut ShardEffects) {
+        if let Some((count, names)) = self.orphans.summary() {
             let text = format!(
                 "{count} of the partition directories ({names}) belong to no topic of this \
                  cluster. They are left in place. If the controllers were restored from a \

@@ -345,6 +345,11 @@ impl Checkpoints {
         self.set(RECOVERY, &metadata_key(), Some(to.0));
     }
 
+    /// The offset of the last [`Checkpoints::put_metadata`], or 0.
+    pub fn metadata_offset(&self) -> Offset {
+        self.offsets_of(&metadata_key()).recovery_point
+    }
+
     /// Records whether the remote objects of a deleted topic's partition are still to be deleted.
     pub fn set_purging(&mut self, id: PartitionId, is_purging: bool) {
         let key = (id.topic_id.to_string(), id.index);

@@ -11,7 +11,7 @@
 //! | any | a fault | (the directory goes offline) |
 //!
 //! As in Kafka, `-delete` directories are removed (the topic's deletion is committed). `-stray`
-//! directories are left alone, except those of replaced replicas (`repair::strays`).
+//! directories stay until their records are no longer needed (`repair::strays`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::{Deref, DerefMut};

@@ -204,6 +204,7 @@ impl Shard {
                 | OpKind::Scrub(at)
                 | OpKind::VerifiedRead(at)
                 | OpKind::Repair(at)
+                | OpKind::Unassigned(at)
                 | OpKind::Journal(at),
             ) => at,
             Some(OpKind::BlockRead) => {

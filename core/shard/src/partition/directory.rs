@@ -1,23 +1,21 @@
-//! Checks a partition directory's `partition.metadata` before it is opened. As in Kafka, the
-//! directory of an earlier topic with the same name is renamed to `<name>.<32 hex>-stray` and never
-//! touched again.
+//! Reads a partition directory's `partition.metadata` before it is opened, and renames a directory
+//! that its owner sets aside (`stray`).
 //!
 //! | stage | event | next |
 //! |---|---|---|
 //! | Opening | the directory has a handle | Reading |
 //! | Reading | this topic's id | (ours) |
-//! | Reading | another topic's id | Renaming |
+//! | Reading | another topic's id | (other) |
 //! | Reading | no usable id, or this topic's id with one wrong character | (unnamed) |
+//! | (any result) | the owner sets it aside | Renaming |
 //! | Renaming | done | Syncing |
 //! | Syncing | durable | (absent: the name is free) |
 //! | any | a fault | (failed) |
-//!
-//! A directory is renamed only if it certainly does not belong to this partition.
 
 use ottla_log::checkpoint::parse_partition_metadata;
 use ottla_log::files::aside_name;
 use ottla_log::{Load, Loading};
-use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, Owner, sometimes};
+use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Names, Owner};
 
 use crate::limits;
 
@@ -28,6 +26,8 @@ pub(crate) enum CheckOutcome {
     Pending,
     /// The directory belongs to this partition.
     Ours,
+    /// The directory belongs to the topic with this id.
+    Other([u8; 16]),
     /// The directory was renamed to this name, so its old name is free.
     SetAside(Name),
     /// The directory does not name its topic, for this reason. `None` if the file is missing.
@@ -60,17 +60,17 @@ pub(crate) struct DirectoryCheck {
     parent: Dir,
     name: Name,
     dir: Dir,
-    topic_id: [u8; 16],
+    topic_id: Option<[u8; 16]>,
     stage: CheckStage,
 }
 
 impl DirectoryCheck {
-    /// Starts a check.
+    /// Starts a check. Without an expected `topic_id`, every id is that of another topic.
     pub fn begin(
         owner: Owner,
         parent: Dir,
         name: Name,
-        topic_id: [u8; 16],
+        topic_id: Option<[u8; 16]>,
         names: &mut Names,
         fx: &mut impl Emit,
     ) -> DirectoryCheck {
@@ -106,10 +106,10 @@ impl DirectoryCheck {
             parent,
             name,
             dir: parent,
-            topic_id: id,
+            topic_id: None,
             stage: CheckStage::Opening,
         };
-        check.rename(fx);
+        check.rename(id, fx);
         check
     }
 
@@ -123,7 +123,7 @@ impl DirectoryCheck {
         match (&mut self.stage, result) {
             (CheckStage::Reading(load), result) => {
                 let loading = load.on_done(result, fx);
-                self.on_loaded(loading, fx)
+                self.on_loaded(loading)
             }
             // A lost replica's directory may have been removed.
             (CheckStage::Renaming(away), Ok(_) | Err(Fault::Gone)) => {
@@ -145,18 +145,15 @@ impl DirectoryCheck {
         }
     }
 
-    fn on_loaded(&mut self, loading: Loading, fx: &mut impl Emit) -> CheckOutcome {
+    fn on_loaded(&self, loading: Loading) -> CheckOutcome {
         match loading {
             Loading::Pending => CheckOutcome::Pending,
             Loading::Done(bytes) => match parse_partition_metadata(&bytes) {
-                Ok(id) if id == self.topic_id => CheckOutcome::Ours,
-                Ok(id) if is_near_match(&id, &self.topic_id) => {
+                Ok(id) if Some(id) == self.topic_id => CheckOutcome::Ours,
+                Ok(id) if self.topic_id.is_some_and(|it| is_near_match(&id, &it)) => {
                     CheckOutcome::Unnamed(Some("one character of its topic id differs".to_owned()))
                 }
-                Ok(_) => {
-                    sometimes!(fx, "the directory of an earlier topic was set aside");
-                    self.rename(fx)
-                }
+                Ok(id) => CheckOutcome::Other(id),
                 Err(why) => CheckOutcome::Unnamed(Some(why.to_string())),
             },
             Loading::Failed(Fault::Gone) => CheckOutcome::Unnamed(None),
@@ -166,10 +163,9 @@ impl DirectoryCheck {
         }
     }
 
-    /// Starts renaming the directory, which belongs to an earlier topic.
-    pub fn rename(&mut self, fx: &mut impl Emit) -> CheckOutcome {
-        // The id of the succeeding topic makes the new name unique.
-        let away = aside_name(&self.name, &self.topic_id, "stray");
+    /// Starts renaming the directory to the `-stray` name with this id.
+    pub fn rename(&mut self, id: [u8; 16], fx: &mut impl Emit) -> CheckOutcome {
+        let away = aside_name(&self.name, &id, "stray");
         let rename = DiskOp::Rename {
             from: (self.parent, self.name.clone()),
             to: (self.parent, away.clone()),

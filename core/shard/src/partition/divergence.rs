@@ -5,7 +5,8 @@
 //!   the leader has lost them, and this replica may have the last copy. If it is eligible, it
 //!   proposes itself as the leader.
 //! - After an unclean election, the removed records are set aside. A follower learns of commits
-//!   late, so those above its high watermark may be committed too.
+//!   late, so those above its high watermark may be committed too. After a clean one, they are
+//!   set aside if the leader may have lost them (`absences`).
 
 use ottla_log::Log;
 use ottla_machine::{LeaderEpoch, Level, Offset, plant, sometimes};

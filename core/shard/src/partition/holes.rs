@@ -120,10 +120,15 @@ impl Partition {
         self.open_log().is_some_and(Log::needs_replay)
     }
 
-    /// Whether the log should be opened again to learn the producer state of its filled holes. A
-    /// new leader state would know neither a proposal nor a handover.
+    /// Whether the log should be opened again to learn the producer state of its filled holes.
     pub fn can_replay(&self) -> bool {
-        let Some(replica) = self.replica().filter(|it| it.log().needs_replay()) else {
+        self.needs_replay() && self.can_reopen()
+    }
+
+    /// Whether the log can be closed and opened again. A new leader state would know neither a
+    /// proposal nor a handover.
+    pub fn can_reopen(&self) -> bool {
+        let Some(replica) = self.replica() else {
             return false;
         };
         let is_changing = replica.leader().is_some_and(|leader| {

@@ -43,6 +43,7 @@ mod schedule;
 mod slots_by_id;
 mod standby;
 mod store;
+pub(crate) mod stray;
 pub(crate) mod sync;
 mod table;
 mod tail_usage;

@@ -18,8 +18,8 @@
 
 use std::ops::Range;
 
-use ottla_log::files::aside_name;
-use ottla_machine::{Emit, Level, Name, Now, Offset, WallMs};
+use ottla_log::files::{StrayKind, aside_name};
+use ottla_machine::{Emit, Level, Name, Now, Offset};
 use ottla_replica::Replica;
 
 use super::Partition;
@@ -65,23 +65,35 @@ pub(crate) struct Truncation {
     pub save: Option<u64>,
     /// Whether the files may have been changed.
     pub started: bool,
-    /// If the removed records may be committed: the time that names the directory for them.
-    pub set_aside_at: Option<WallMs>,
+    /// If the removed records may be committed: the id in the name of the directory for them.
+    pub stray_id: Option<[u8; 16]>,
 }
 
 impl Partition {
-    /// Starts a truncation by closing the log.
-    pub fn truncate(&mut self, now: Now, target: TruncationTarget, fx: &mut ShardEffects) {
+    /// Starts a truncation by closing the log. See `absences` for `has_missed_restart`.
+    pub fn truncate(
+        &mut self,
+        now: Now,
+        target: TruncationTarget,
+        has_missed_restart: bool,
+        fx: &mut ShardEffects,
+    ) {
         let is_unclean = self.may_discard_committed(target);
         // No other replica may have the intact records after a hole.
         let follows_hole = matches!(target, TruncationTarget::EndAt(end)
             if self.open_log().is_some_and(|log| log.holes().any(|it| end < it.end)));
-        let sets_aside = is_unclean || follows_hole;
+        let removes_tail = matches!(target, TruncationTarget::EndAt(end)
+            if self.open_log().is_some_and(|log| end < log.assigned()));
+        let may_be_acknowledged = has_missed_restart && removes_tail;
+        let kind = match is_unclean || follows_hole {
+            true => Some(StrayKind::Replaced),
+            false => may_be_acknowledged.then_some(StrayKind::Truncated),
+        };
         self.reopening.begin_truncation(Truncation {
             target,
             save: None,
             started: false,
-            set_aside_at: sets_aside.then_some(now.wall),
+            stray_id: kind.map(|it| it.id(self.id.topic_id.0, now.wall)),
         });
         if let Some(log) = self.replica_mut().map(Replica::log_mut) {
             // What remains of the hole may look like a gap that compaction has left.
@@ -92,10 +104,30 @@ impl Partition {
             }
             log.stop_for_truncation(now, fx);
         }
+        let text = self.describe_truncation(target, removes_tail);
+        // Tiered storage cannot tell whether the records that it contradicts were committed.
+        let reason = match self.reopening.remote_state() {
+            Some(_) if is_unclean => {
+                ", which replace this replica's last ones, as after a change of leader"
+            }
+            None if is_unclean => ", after an unclean election",
+            _ if may_be_acknowledged => {
+                ". Another replica has restarted while this one was absent. If its disk has lost \
+                 these records, they may have been acknowledged, so they are set aside"
+            }
+            _ => return fx.note(Level::Info, text),
+        };
+        fx.note(Level::Warn, format!("{text}{reason}"));
+    }
+
+    fn describe_truncation(&self, target: TruncationTarget, removes_tail: bool) -> String {
         let name = &self.dir_name;
-        let text = match target {
+        match target {
             TruncationTarget::Replay => format!("{name}: reopening the log after its repair"),
             TruncationTarget::Extend => format!("{name}: no replica has the lost end of the log"),
+            TruncationTarget::EndAt(end) if self.metadata.leader == self.node && !removes_tail => {
+                format!("{name}: a replica has returned with records from offset {end} on")
+            }
             TruncationTarget::EndAt(end) if self.metadata.leader == self.node => {
                 format!(
                     "{name}: truncating to offset {end}, at a hole that no committed record follows"
@@ -114,23 +146,12 @@ impl Partition {
                 "{name}: truncating fully and starting at offset {start}, because the leader has \
                  none of this log's records"
             ),
-        };
-        // Tiered storage cannot tell whether the records that it contradicts were committed.
-        let reason = match self.reopening.remote_state() {
-            Some(_) => "which replace this replica's last ones, as after a change of leader",
-            None => "after an unclean election",
-        };
-        match is_unclean {
-            true => fx.note(Level::Warn, format!("{text}, {reason}")),
-            false => fx.note(Level::Info, text),
         }
     }
 
     /// The directory in which the current truncation saves the removed records, if it does.
     pub fn set_aside_name(&self) -> Option<Name> {
-        let at = self.reopening.truncation()?.set_aside_at?;
-        let mut id = self.id.topic_id.0;
-        id[8..].copy_from_slice(&at.0.to_be_bytes());
+        let id = self.reopening.truncation()?.stray_id?;
         Some(aside_name(&self.dir_name, &id, "stray"))
     }
 }

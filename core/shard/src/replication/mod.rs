@@ -1,5 +1,6 @@
 //! Replication between brokers: the follower's fetches and truncations, and the leader's ISR.
 
+pub(crate) mod absences;
 pub(crate) mod fetchers;
 pub(crate) mod isr;
 pub(crate) mod truncations;

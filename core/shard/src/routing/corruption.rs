@@ -153,6 +153,9 @@ impl Shard {
     ) {
         match result {
             Some(ScrubResult::Verified(slot, base, found)) => {
+                if self.audits.on_verified(slot, base) {
+                    self.partitions.mark_dirty(slot);
+                }
                 if let Some(first) = found.first() {
                     sometimes!(fx, "the scrubber found corruption");
                     self.on_corrupt_ranges(now, slot, (base, first), found.len() - 1, fx);
@@ -162,6 +165,16 @@ impl Shard {
                 self.on_files_removed(now, slot, fx);
             }
             None => {}
+        }
+    }
+
+    /// Continues a replica's audit, if a reassignment waits for one.
+    pub(super) fn audit(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        if self.is_running()
+            && let Some(partition) = self.partitions.get_mut(slot)
+        {
+            let (scrubber, timers) = (&mut self.scrubber, &mut self.timers);
+            (self.audits).advance(now, (slot, partition), scrubber, timers, fx);
         }
     }
 

@@ -20,6 +20,7 @@ impl Shard {
         self.dirs.are_registered = registration.is_some_and(|it| !it.dirs.is_empty());
         let change = self.metadata.update(image);
         if change.topic_deleted {
+            self.strays.check_now(now, &mut self.timers);
             self.coordinators.on_topic_deleted();
         }
         self.take_over_purges(change.remote_deletions_changed);
@@ -145,6 +146,9 @@ impl Shard {
                 }
                 let before = partition.update_metadata(now.mono, metadata.clone());
                 self.isr.count_change(node, &before, metadata);
+                if before.isr.contains(&node) && !metadata.isr.contains(&node) {
+                    (self.absences).on_left_isr(slot, self.metadata.applied_offset());
+                }
                 let was_tiered = partition.settings.log.tiered;
                 if partition.update_settings(settings) {
                     sometimes!(fx, "a replica's settings changed");
@@ -217,6 +221,10 @@ impl Shard {
             settings,
         );
         let slot = self.partitions.insert(partition);
+        // In the first image, the directory may be that of an unfinished copy.
+        if metadata.adding.contains(&node) && self.metadata.is_caught_up() {
+            (self.opener).on_reassigned(slot, &self.partitions[slot].dir_name);
+        }
         self.assignments
             .check(slot, &self.partitions[slot], &self.dirs);
         self.opener
@@ -308,6 +316,9 @@ impl Shard {
         self.timers.set(ShardTimer::Flush(slot), None);
         self.timers.set(ShardTimer::Aborts(slot), None);
         self.comparisons.end(slot, &mut self.timers);
+        self.comparisons.latecomers.forget(slot);
+        self.audits.end(slot, &mut self.timers);
+        self.absences.forget(slot);
         self.opener
             .on_freed(slot, &mut partition, &mut self.partitions, &mut self.dirs);
     }

@@ -42,7 +42,6 @@ impl Shard {
 
     pub(crate) fn on_dir_read(
         &mut self,
-        now: Now,
         dir: usize,
         seq: u64,
         result: Result<DiskOutput, Fault>,
@@ -55,7 +54,7 @@ impl Shard {
             Ok(found) => found.into_iter().for_each(|found| match found {
                 FoundDirectory::Partition(name) => self.opener.on_found(name, dir),
                 FoundDirectory::Future(name) => self.relocations.on_found(name, dir),
-                FoundDirectory::Stray(name) => self.strays.add(now, dir, name, &mut self.timers),
+                FoundDirectory::Stray(name) => self.on_stray_found(dir, name),
             }),
             Err(why) => self.take_offline(dir, why, fx),
         }
@@ -72,6 +71,8 @@ impl Shard {
         if self.dirs.are_read() {
             self.stage = ShardStage::Running;
             self.dirs.apply_inventories();
+            let previous_run = self.dirs.first().map(|it| it.checkpoints.metadata_offset());
+            self.absences.start(previous_run.unwrap_or_default());
             fx.reply(ShardReply::Started);
             self.resume_purges();
             self.dirs.start_removals(&mut self.operations, fx);

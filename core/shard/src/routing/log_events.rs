@@ -47,7 +47,7 @@ impl Shard {
                     return;
                 }
                 if let CheckOutcome::SetAside(name) = &checked {
-                    (self.strays).add(now, partition.dir, name.clone(), &mut self.timers);
+                    self.on_name_freed(now, slot, name, fx);
                 }
                 let (partitions, dirs) = (&mut self.partitions, &mut self.dirs);
                 if let Err(failure) = self
@@ -87,7 +87,7 @@ impl Shard {
                 LogEvent::Opened => self.on_opened(now, slot, fx),
                 // Only the metadata log requests these.
                 LogEvent::Batch(_) => {}
-                LogEvent::SetAside(name, bytes) => self.on_set_aside(now, slot, name, bytes),
+                LogEvent::SetAside(name, bytes) => self.on_set_aside(now, slot, name, bytes, fx),
                 LogEvent::Written(_) => self.partitions.mark_dirty(slot),
                 LogEvent::Undone { from } => self.on_undone(now, slot, from, fx),
                 LogEvent::Started(start) => self.on_started(slot, start, fx),
@@ -125,10 +125,10 @@ impl Shard {
         self.retry_parked(now, slot, is_flushed, fx);
     }
 
-    fn on_set_aside(&mut self, now: Now, slot: u32, name: Name, bytes: u64) {
+    fn on_set_aside(&mut self, now: Now, slot: u32, name: Name, bytes: u64, fx: &mut ShardEffects) {
         self.truncations.on_set_aside(bytes);
         if let Some(partition) = self.partitions.get(slot) {
-            self.strays.add(now, partition.dir, name, &mut self.timers);
+            self.add_stray(now, partition.dir, name, fx);
         }
     }
 

@@ -12,6 +12,7 @@
 //! | `replication` | fetch responses, follower fetches and ISR changes |
 //! | `handover` | roles to give up or take over, after a fault of a disk or a link |
 //! | `corruption` | failed reads, the scrubber's findings and repairs |
+//! | `strays` | directories without a replica: they are set aside, reported and removed |
 //! | `tiered` | uploads, remote reads and their completions |
 //!
 //! This file lends shared state to the subsystems that need too much of it for an argument list.
@@ -24,6 +25,7 @@ mod log_events;
 mod queries;
 mod replication;
 mod requests;
+mod strays;
 mod tiered;
 mod turn;
 

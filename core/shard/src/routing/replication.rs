@@ -89,7 +89,9 @@ impl Shard {
         // The next opening compares the files with the inventory. An outdated one would miss a
         // directory that vanishes meanwhile, and would take a repaired segment for shortened.
         self.partitions[slot].record_offsets(&mut self.dirs, fx);
-        self.partitions[slot].truncate(now, target, fx);
+        let (partition, image) = (&mut self.partitions[slot], self.metadata.image_or_empty());
+        let has_missed_restart = self.absences.has_missed_restart(slot, partition, &image);
+        partition.truncate(now, target, has_missed_restart, fx);
         self.partitions.mark_dirty(slot);
     }
 
@@ -181,6 +183,19 @@ impl Shard {
         fx: &mut ShardEffects,
     ) {
         let partition = &mut self.partitions[slot];
+        if (self.comparisons.latecomers).on_fetch(slot, partition, follower.node, read) {
+            sometimes!(
+                fx,
+                "a replica returned with records that its idle leader lacked"
+            );
+            let end = partition
+                .open_log()
+                .expect("a leader's log is open")
+                .assigned();
+            partition.integrity.on_longer_log_returned();
+            // This removes only the leader's empty epoch, so that batches of older ones can follow.
+            return self.truncate(now, slot, TruncationTarget::EndAt(end), fx);
+        }
         let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image());
         let by = (follower.node, read.current_leader_epoch);
         self.on_replica_request(now, slot, by, read.log_start, fx);

@@ -94,7 +94,7 @@ impl Shard {
                 let partition = &mut self.partitions[slot];
                 partition.reopening.continue_after(state);
                 partition.store.forget();
-                partition.truncate(now, TruncationTarget::RestartAt(start), fx);
+                partition.truncate(now, TruncationTarget::RestartAt(start), false, fx);
                 self.partitions.mark_dirty(slot);
             }
             TierAction::Lead => self.assume_role(now, slot, fx),

@@ -27,9 +27,7 @@ impl Shard {
         }
         if self.is_running() {
             self.apply_some(now, fx);
-            let copies = || self.relocations.orphans(&self.partitions);
-            self.startup_report
-                .scan_some(&self.metadata, &self.opener, copies, fx);
+            self.scan_unassigned(now, fx);
             self.open_some(now, fx);
             // The cleaner and retention share one slice of the work budget.
             if !self.retention.has_work() {
@@ -80,7 +78,7 @@ impl Shard {
             ShardStage::Running => {
                 self.metadata.has_pending()
                     || self.opener.has_work()
-                    || self.startup_report.has_work(&self.metadata)
+                    || self.unassigned.has_work(&self.metadata)
                     || self.retention.has_work()
                     || self.cleaner.has_work()
                     || self.coordinators.has_work()
@@ -103,9 +101,10 @@ impl Shard {
     fn on_timer(&mut self, now: Now, timer: ShardTimer, fx: &mut ShardEffects) {
         match timer {
             ShardTimer::Inventory => self.dirs.request_save(SaveScope::Inventory),
-            ShardTimer::Log(slot) | ShardTimer::Comparison(slot) | ShardTimer::Aborts(slot) => {
-                self.partitions.mark_dirty(slot)
-            }
+            ShardTimer::Log(slot)
+            | ShardTimer::Comparison(slot)
+            | ShardTimer::Audit(slot)
+            | ShardTimer::Aborts(slot) => self.partitions.mark_dirty(slot),
             ShardTimer::Flush(slot) => self.partitions.on_flush_timer(slot),
             ShardTimer::Checkpoint => self.dirs.on_checkpoint_timer(),
             ShardTimer::Retention => self.retention.restart(),
@@ -128,11 +127,7 @@ impl Shard {
                 let action = self.repairer().on_timer(now, fx);
                 self.on_repair_action(now, action, fx);
             }
-            ShardTimer::Strays => {
-                let replicas = (&self.partitions, &self.opener);
-                let (dirs, timers) = (&mut self.dirs, &mut self.timers);
-                (self.strays).on_timer(now, replicas, dirs, &mut self.operations, timers, fx);
-            }
+            ShardTimer::Strays => self.on_strays_timer(now, fx),
         }
     }
 
@@ -228,6 +223,7 @@ impl Shard {
         self.advance(now, slot, fx);
         self.replay_if_needed(now, slot, fx);
         self.compare(now, slot, fx);
+        self.audit(now, slot, fx);
         self.checkpointer
             .unpin(slot, &mut self.partitions, &mut self.dirs, fx);
         self.partitions

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_machine::NodeId;
+use ottla_machine::{NodeId, Offset};
 use ottla_metadata::config::StaticConfig;
 use ottla_metadata::{Delta, Image, RemoteDeletion, Topic, TopicChange, Untiered, resource_type};
 use ottla_protocol::Uuid;
@@ -26,7 +26,8 @@ pub(crate) struct MetadataCache {
     /// Changed partitions that have or had a replica here. An election arrives in many small
     /// images, which must not cost a visit to all other partitions of its topic.
     changed: BTreeSet<PartitionId>,
-    caught_up: bool,
+    /// The offset of the newest image that is completely applied.
+    applied: Option<Offset>,
     settings: BTreeMap<Uuid, Arc<TopicSettings>>,
 }
 
@@ -52,7 +53,7 @@ impl Default for MetadataCache {
             image: None,
             pending: BTreeMap::new(),
             changed: BTreeSet::new(),
-            caught_up: false,
+            applied: None,
             settings: BTreeMap::new(),
         }
     }
@@ -179,13 +180,20 @@ impl MetadataCache {
     }
 
     pub fn on_slice_applied(&mut self) {
-        self.caught_up |= self.is_applied();
+        if self.is_applied() {
+            self.applied = self.image().map(|it| it.offset);
+        }
+    }
+
+    /// An offset in the metadata log that precedes every pending change.
+    pub fn applied_offset(&self) -> Offset {
+        self.applied.unwrap_or_default()
     }
 
     /// Whether an image has ever been applied completely. From then on, the shard knows every log
     /// that an unclean shutdown left behind.
     pub fn is_caught_up(&self) -> bool {
-        self.caught_up
+        self.applied.is_some()
     }
 
     /// Resolves a topic's configuration, once per change.

@@ -46,6 +46,8 @@ pub(crate) enum OpKind {
     VerifiedRead(usize),
     /// Writing the repaired copy of a segment.
     Repair(usize),
+    /// Checking or renaming a directory that has no replica.
+    Unassigned(usize),
 }
 
 impl OpKind {
@@ -70,6 +72,7 @@ impl OpKind {
             OpKind::Scrub(dir) => (20, dir),
             OpKind::VerifiedRead(dir) => (21, dir),
             OpKind::Repair(dir) => (22, dir),
+            OpKind::Unassigned(dir) => (23, dir),
         };
         Owner {
             part: OWN,
@@ -100,6 +103,7 @@ impl OpKind {
             20 => OpKind::Scrub(dir),
             21 => OpKind::VerifiedRead(dir),
             22 => OpKind::Repair(dir),
+            23 => OpKind::Unassigned(dir),
             other => panic!("no operation of the shard has the owner {other}"),
         }
     }
@@ -211,6 +215,7 @@ mod tests {
             OpKind::Scrub(1),
             OpKind::VerifiedRead(2),
             OpKind::Repair(3),
+            OpKind::Unassigned(1),
         ] {
             assert_eq!(OpKind::of(kind.owner()), kind);
         }

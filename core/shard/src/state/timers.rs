@@ -42,7 +42,9 @@ pub(crate) enum ShardTimer {
     Scrub,
     /// The next check of the corrupt and lost replicas.
     Repair,
-    /// The next check of the replaced replicas' directories.
+    /// A replica's audit continues.
+    Audit(u32),
+    /// The next check of the `-stray` directories.
     Strays,
     /// A promoted partition checks for copied transactions again.
     Aborts(u32),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
-use ottla_metadata::{Image, ImageBuilder, Partition};
+use ottla_metadata::{Image, ImageBuilder, Partition, TopicDeletion};
 use ottla_protocol::Uuid;
 use ottla_protocol::messages::register_broker_record::BrokerFeature;
 use ottla_protocol::messages::{
@@ -87,6 +87,27 @@ impl Cluster {
     pub fn remove(&mut self, id: u8) {
         self.apply(MetadataRecord::RemoveTopic(RemoveTopicRecord {
             topic_id: topic_id(id),
+        }));
+    }
+
+    /// Removes a topic as Ottla's controller does, which records the deletion.
+    pub fn delete(&mut self, name: &str, id: u8) {
+        let deletion = TopicDeletion {
+            offset: Offset(self.offset),
+            topic_id: topic_id(id),
+            name,
+        };
+        self.apply(deletion.record(true));
+        self.remove(id);
+    }
+
+    /// Starts a reassignment that only removes these replicas.
+    pub fn shrink(&mut self, id: u8, index: i32, removing: &[i32]) {
+        self.apply(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            partition_id: index,
+            topic_id: topic_id(id),
+            removing_replicas: Some(removing.to_vec()),
+            ..PartitionChangeRecord::default()
         }));
     }
 

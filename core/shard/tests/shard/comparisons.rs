@@ -265,3 +265,59 @@ fn corrupt_replica_keeps_its_files_until_the_leader_shows_an_open_log() {
         assert!(is_set_aside(&world));
     }
 }
+
+/// A replica with two records that restarts, and leads while node 2 is down. Node 2 then returns.
+fn leading_without_node_2() -> World {
+    let (disk, mut cluster) = end(with_records(), true);
+    cluster.fence(2);
+    cluster.isr(1, 0, &[1]);
+    cluster.elect(1, 0, 1);
+    let mut world = start(disk, cluster, true);
+    assert!(world.leads());
+    world.cluster.broker(2, "rack");
+    world.follow();
+    world.run();
+    world
+}
+
+/// The fetch of node 2, which has a third record of the earlier epoch.
+fn longer_log() -> Read {
+    Read {
+        current_leader_epoch: LeaderEpoch(2),
+        last_fetched_epoch: LeaderEpoch(1),
+        ..replicating(2, 3)
+    }
+}
+
+#[test]
+fn idle_leader_takes_the_records_of_a_replica_that_returns_late() {
+    let mut world = leading_without_node_2();
+    assert!(world.answer_read(longer_log()).is_err());
+    world.run();
+    assert!(!world.leads());
+    give(&mut world, 0, ends_at(3));
+    give(&mut world, 2, |it| it.records = led(2, 1, &["c"]));
+    assert!(world.leads());
+    let response = world.answer_read(longer_log()).expect("a response");
+    assert_eq!(response.diverging, None);
+    world.run();
+    assert_eq!(world.all(1, 0).last(), Some(&(2, "c".to_owned())));
+}
+
+#[test]
+fn late_replica_truncates_if_the_leader_has_written_or_cannot_take_its_records() {
+    for has_written in [true, false] {
+        let mut world = leading_without_node_2();
+        if has_written {
+            world.produce(1, 0, 1, "new");
+            world.run();
+        } else {
+            assert!(world.answer_read(longer_log()).is_err());
+            world.run();
+            give(&mut world, 0, ends_at(3));
+            give(&mut world, 2, ends_at(1));
+        }
+        let response = world.answer_read(longer_log()).expect("a response");
+        assert_eq!(response.diverging, Some((LeaderEpoch(1), Offset(2))));
+    }
+}

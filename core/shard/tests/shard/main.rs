@@ -11,6 +11,7 @@ mod write_costs;
 
 mod acknowledged;
 mod append_times;
+mod audits;
 mod compaction;
 mod comparisons;
 mod corruption;
@@ -43,3 +44,4 @@ mod share_state;
 mod stalls;
 mod succession;
 mod transactions;
+mod unassigned;

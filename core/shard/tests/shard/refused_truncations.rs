@@ -136,3 +136,74 @@ fn follower_that_keeps_committed_records_proposes_itself_only_if_it_is_eligible(
         assert_eq!(world.proposed(), proposed);
     }
 }
+
+/// A follower with one record above its high watermark, which crashes and leaves the ISR. It
+/// returns to a leader that lacks that record, and whose broker may have restarted meanwhile.
+fn truncate_after_an_absence(mut world: World, has_leader_restarted: bool) -> World {
+    world.pass(60_000); // the checkpoints record the offset of its metadata
+    let (disk, mut cluster) = end(world, false);
+    cluster.isr(1, 0, &[2]);
+    if has_leader_restarted {
+        cluster.broker(2, "rack");
+    }
+    cluster.elect(1, 0, 2);
+    let mut world = start(disk, cluster, false);
+    give(&mut world, 4, ends_at_three);
+    assert_eq!(log_end(&world), 3);
+    world
+}
+
+fn ends_at_three(fetched: &mut Fetched) {
+    fetched.diverging = Some((LeaderEpoch(1), Offset(3)));
+}
+
+fn with_registered_leader() -> World {
+    let mut world = following(1);
+    world.cluster.broker(2, "rack");
+    world.follow();
+    with_records(world)
+}
+
+#[test]
+fn absent_follower_sets_its_tail_aside_only_if_another_replica_has_restarted() {
+    for has_leader_restarted in [false, true] {
+        let world = truncate_after_an_absence(with_registered_leader(), has_leader_restarted);
+        let expected = &batches()[4 - usize::from(has_leader_restarted)..];
+        assert_eq!(set_aside(&world), expected.concat());
+        let mut warnings = world.notes.iter().filter(|it| it.0 == Level::Warn);
+        let is_reported = warnings.any(|it| it.1.contains("may have been acknowledged"));
+        assert_eq!(is_reported, has_leader_restarted, "{:?}", world.notes);
+    }
+}
+
+#[test]
+fn running_follower_counts_only_the_restarts_since_it_left_the_isr() {
+    for is_restart_later in [false, true] {
+        let mut world = with_registered_leader();
+        world.cluster.config("t", "retention.ms", "-1");
+        world.follow();
+        world.run();
+        world.cluster.isr(1, 0, &[2]);
+        if is_restart_later {
+            world.cluster.broker(2, "rack");
+        }
+        world.cluster.elect(1, 0, 2);
+        follow_in_new_fetcher(&mut world);
+        give(&mut world, 4, |_| {});
+        give(&mut world, 4, ends_at_three);
+        assert_eq!(log_end(&world), 3);
+        assert_eq!(set_aside(&world).is_empty(), !is_restart_later);
+    }
+}
+
+#[test]
+fn follower_keeps_only_its_latest_truncated_tails() {
+    let mut world = truncate_after_an_absence(with_registered_leader(), true);
+    for _ in 0..limits::TRUNCATED_STRAYS {
+        world.pass(1);
+        give(&mut world, 3, |it| it.records = led(3, 1, &["later"]));
+        give(&mut world, 4, ends_at_three);
+    }
+    let later = led(3, 1, &["later"]).repeat(limits::TRUNCATED_STRAYS);
+    assert_eq!(set_aside(&world), later);
+}

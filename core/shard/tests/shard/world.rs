@@ -126,6 +126,8 @@ pub struct World {
     pub repair_fetches: Vec<ottla_shard::RepairFetch>,
     /// The latest report of corrupt replicas.
     pub corruption: String,
+    /// The latest report of the directories without a replica.
+    pub unused: String,
     pub notes: Vec<(Level, String)>,
     pub offline: Vec<String>,
     pub started: bool,
@@ -172,6 +174,7 @@ impl World {
             rounds: Vec::new(),
             repair_fetches: Vec::new(),
             corruption: String::new(),
+            unused: String::new(),
             notes: Vec::new(),
             offline: Vec::new(),
             started: false,
@@ -327,6 +330,7 @@ impl World {
                 });
                 self.corruption = Vec::from_iter(lines).join("\n");
             }
+            ShardReply::UnusedDirectories(paths) => self.unused = paths,
             ShardReply::Elected | ShardReply::StoreFound(_) => {}
             ShardReply::Started => self.started = true,
             ShardReply::Placed(placed) => self.placed.extend(placed),

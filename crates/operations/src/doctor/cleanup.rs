@@ -4,7 +4,7 @@ use ottla_formats::state_topics::{PROTECTION, required_configs, unsafe_configs};
 
 use super::finding::Severity::{Critical, Info, Warning};
 use super::finding::{Finding, brokers, listed, subject};
-use crate::snapshot::{Configs, HELD_UNTIL, Snapshot};
+use crate::snapshot::{Configs, HELD_UNTIL, Snapshot, UNUSED_DIRECTORIES};
 use crate::units::time;
 
 /// Ottla's controller rejects these configs, but Kafka's and earlier ones do not.
@@ -71,6 +71,25 @@ pub(super) fn held_deletions(now: &Snapshot) -> Option<Finding> {
         ))
         .advise("Check the clocks. To keep the data, raise retention.ms and start the consumers.");
     Some(finding)
+}
+
+pub(super) fn unused_directories(now: &Snapshot) -> Option<Finding> {
+    let mut found = Vec::new();
+    for (id, configs) in &now.broker_configs {
+        let entry = configs.get(UNUSED_DIRECTORIES);
+        let paths = entry.and_then(|it| it.value.as_deref()).unwrap_or_default();
+        found.extend(paths.lines().map(|path| format!("Broker {id} has {path}.")));
+    }
+    let title = "Brokers have partition directories that they do not use".into();
+    (!found.is_empty()).then(|| {
+        Finding::new(Info, "unused-directories", title)
+            .because_of(found)
+            .because("They may have deleted records, or the only copy of lost ones.")
+            .advise(
+                "The broker's log has the reason, and `ottla log dump` reads the records. Remove \
+                 those that you do not need. The broker lists them until its next start.",
+            )
+    })
 }
 
 pub(super) fn future_timestamps(now: &Snapshot) -> Option<Finding> {

@@ -57,6 +57,7 @@ pub fn diagnose(earlier: &Snapshot, later: &Snapshot) -> Report {
     findings.extend(cleanup::endangered_state(later));
     findings.extend(cleanup::unprotected_state(later));
     findings.extend(cleanup::held_deletions(later));
+    findings.extend(cleanup::unused_directories(later));
     findings.extend(cleanup::future_timestamps(later));
     settings::check(later, &mut findings);
     // The order of the checks puts causes before their effects.

@@ -315,6 +315,23 @@ fn uploads_are_stalled_after_five_minutes_even_if_their_size_is_unknown() {
 }
 
 #[test]
+fn unused_directories_are_reported_with_their_broker() {
+    let diagnosed = |paths: &str| {
+        let mut now = healthy();
+        let report = ottla_client::admin::ConfigEntry {
+            value: Some(paths.into()),
+            ..Default::default()
+        };
+        let configs = now.broker_configs.entry(2).or_default();
+        configs.insert(crate::snapshot::UNUSED_DIRECTORIES.into(), report);
+        format!("{:?}", diagnose(&now, &now).findings)
+    };
+    assert_eq!(diagnosed(""), "[]");
+    let found = diagnosed("/data/a-0\n/data/b-0.01-stray");
+    assert!(found.contains("unused-directories") && found.contains("Broker 2 has /data/a-0."));
+}
+
+#[test]
 fn hold_after_a_gap_is_reported_with_its_end() {
     let diagnosed = |until: &str| {
         let mut now = healthy();

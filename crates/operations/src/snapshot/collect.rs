@@ -19,6 +19,7 @@ use ottla_record::copied;
 
 use super::state::{
     Broker, BrokerState, Group, HELD_UNTIL, ONE_DISK_CHOSEN, Offsets, Part, STALL_MS, Snapshot,
+    UNUSED_DIRECTORIES,
 };
 use crate::connection::Probe;
 use crate::mirror::standby::{STATUS_GROUP, read_status};
@@ -52,6 +53,7 @@ const BROKER_CONFIGS: &[&str] = &[
     "log.flush.on.ack",
     PROTECTION,
     "transaction.max.timeout.ms",
+    UNUSED_DIRECTORIES,
 ];
 
 impl Snapshot {

@@ -5,5 +5,5 @@ mod state;
 
 pub use state::{
     Broker, BrokerState, Configs, Group, HELD_UNTIL, ONE_DISK_CHOSEN, Offsets, Part, STALL_MS,
-    Snapshot, Unsynced,
+    Snapshot, UNUSED_DIRECTORIES, Unsynced,
 };

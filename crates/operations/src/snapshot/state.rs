@@ -20,6 +20,10 @@ pub const STALL_MS: i64 = 120_000;
 /// broker holds back deletions by age, or an empty one.
 pub const HELD_UNTIL: &str = "ottla.deletions.held.until.ms";
 
+/// The entry of [`Snapshot::broker_configs`] with the paths of the first few partition directories
+/// that an Ottla broker does not use, one per line.
+pub const UNUSED_DIRECTORIES: &str = "ottla.unused.directories";
+
 /// The pseudo config in which Ottla reports whether somebody chose a topic's single replica, or the
 /// `min.insync.replicas=1` that it got from a setting.
 pub const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";

@@ -41,6 +41,7 @@ impl Oracle for IsrChanges {
             Seen::Rpc(rpc) => match &rpc.event {
                 // A leader's resignation retries no proposal, and must admit no replica.
                 RpcEvent::IsrProposed(_, members) if members.iter().all(|it| it.0 != node) => {}
+                RpcEvent::IsrProposed(basis, members) if is_audit(scene, basis, members) => {}
                 RpcEvent::IsrProposed(basis, members) => {
                     self.proposed.entry(*basis).or_default().extend(members);
                     let earlier = self.pending.insert((node, *basis), members.clone());
@@ -66,6 +67,15 @@ impl Oracle for IsrChanges {
         }
         Ok(())
     }
+}
+
+/// Whether a proposal may be the report of an audit, which retries none and must admit no replica.
+fn is_audit(scene: &Scene<'_>, basis: &IsrBasis, members: &Members) -> bool {
+    let mut others = members.iter().filter(|it| it.0 != scene.node);
+    others.all(|it| it.1 < 0)
+        && scene.assignment(basis.partition).is_none_or(|it| {
+            it.auditor() == Some(scene.node) || basis.partition_epoch < it.partition_epoch
+        })
 }
 
 impl IsrChanges {

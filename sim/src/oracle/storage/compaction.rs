@@ -28,7 +28,7 @@ impl Oracle for Compaction {
         for (partition, log) in scene.logs(scene.media) {
             let is_corrupt = scene.fault_log.is_damaged(partition);
             let gone = scene.ledger.may_be_deleted(&partition.topic);
-            // A node that was down during a reassignment keeps a stale directory.
+            // A node that was down during a reassignment may not have set its directory aside yet.
             let assignment = scene.assignment(partition);
             let is_stale = assignment.is_some_and(|it| !it.replicas.contains(&scene.node));
             if is_corrupt || gone || is_stale || !scene.ledger.is_compacted(partition) {

@@ -4,10 +4,10 @@
 //! cluster-wide broker defaults (4, without a name), this node's loggers (8), client metrics (16)
 //! and groups (32). Other types are rejected.
 //!
-//! A request that names [`HELD_UNTIL`] for this broker also gets that entry,
-//! which is not a setting. No API of Kafka reports such state, and Kafka ignores the names. Likewise,
-//! a request that names [`ONE_DISK_CHOSEN`] for a topic gets that entry. Tools that copy all configs
-//! of a topic see none of them.
+//! A request that names [`HELD_UNTIL`] or [`UNUSED_DIRECTORIES`] for this broker also gets that
+//! entry, which is not a setting. No API of Kafka reports such state, and Kafka ignores the names.
+//! Likewise, a request that names [`ONE_DISK_CHOSEN`] for a topic gets that entry. Tools that copy
+//! all configs of a topic see none of them.
 //!
 //! Needs DescribeConfigs on the topic or group, and otherwise on the cluster.
 //!
@@ -56,6 +56,9 @@ const ONE_DISK_CHOSEN: &str = "ottla.one.disk.chosen";
 /// after a gap. It is empty without a hold.
 const HELD_UNTIL: &str = "ottla.deletions.held.until.ms";
 
+/// The entry whose value is [`ottla_shard::ShardReply::UnusedDirectories`].
+const UNUSED_DIRECTORIES: &str = "ottla.unused.directories";
+
 fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOutcome, DecodeError> {
     let body = call.body.clone();
     let request = DescribeConfigsRequest::decode(&mut Reader::of_request(&body), call.version)?;
@@ -92,7 +95,7 @@ fn start(context: &mut RequestContext, now: Now, call: ApiCall) -> Result<ApiOut
                     .into_iter()
                     .filter(|entry| keys.is_none_or(|keys| keys.contains(&entry.name)))
                     .collect();
-                for name in [HELD_UNTIL, ONE_DISK_CHOSEN] {
+                for name in [HELD_UNTIL, ONE_DISK_CHOSEN, UNUSED_DIRECTORIES] {
                     entry.configs.extend(report(context, now, &resource, name));
                 }
             }
@@ -123,6 +126,7 @@ fn report(
     let value = match (resource.resource_type, name) {
         (BROKER, HELD_UNTIL) if now.gap == Gap::NONE => String::new(),
         (BROKER, HELD_UNTIL) => hold_end(now.gap).0.to_string(),
+        (BROKER, UNUSED_DIRECTORIES) => context.unused_directories.clone(),
         (TOPIC, ONE_DISK_CHOSEN) => {
             let topic = context.image.topic_named(&resource.resource_name)?;
             is_one_disk_chosen(&context.image, &context.config.statics, topic).to_string()

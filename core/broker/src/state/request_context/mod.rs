@@ -89,6 +89,8 @@ pub(crate) struct RequestContext {
     pub end_offset_requests: VecDeque<EndOffsetsRequest>,
     /// The shard's latest report of its corrupt and lost replicas.
     pub corruption: Vec<ottla_shard::CorruptReplica>,
+    /// See [`ottla_shard::ShardReply::UnusedDirectories`].
+    pub unused_directories: String,
     /// The number of repairs of this node's metadata log since the start.
     pub metadata_repairs: u64,
     /// Client requests for a remote controller, forwarded in this step.
@@ -162,6 +164,7 @@ impl RequestContext {
             raft: VecDeque::new(),
             end_offset_requests: VecDeque::new(),
             corruption: Vec::new(),
+            unused_directories: String::new(),
             metadata_repairs: 0,
             forwarded: Forwarding::default(),
             store_checks: StoreChecks::default(),

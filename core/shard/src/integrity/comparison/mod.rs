@@ -9,6 +9,7 @@
 //! advances when its partition settles, and starts again in each leader epoch.
 
 mod completion;
+mod latecomers;
 mod peer;
 mod replacement;
 
@@ -18,6 +19,7 @@ use ottla_log::Log;
 use ottla_machine::{Emit, LeaderEpoch, NodeId, Now, Offset, Spend, Time};
 use ottla_metadata::Image;
 
+use self::latecomers::Latecomers;
 use self::peer::{ProbedPeer, Response};
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::truncation::TruncationTarget;
@@ -32,6 +34,7 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Comparisons {
     by_slot: BTreeMap<u32, Comparison>,
+    pub latecomers: Latecomers,
     /// The number of comparisons that have started.
     started: u64,
     /// The requests that wait for the next fetch to each node.
@@ -143,6 +146,12 @@ impl Comparisons {
             Purpose::Completion => comparison.complete(&mut view, &mut requests, fx),
             Purpose::Replacement => comparison.check_leader(&view),
         };
+        if matches!(verdict, Some(Verdict::Complete)) {
+            let peers = comparison.peers.iter();
+            let missed = peers.filter(|(_, it)| !matches!(it.response, Response::Log(_)));
+            let missed = missed.map(|(node, _)| *node).collect();
+            (self.latecomers).on_complete(slot, comparison.leader_epoch, missed);
+        }
         if verdict.as_ref().is_some_and(Verdict::ends_comparison) {
             self.end(slot, timers);
             return verdict;

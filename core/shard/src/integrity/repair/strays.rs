@@ -1,15 +1,18 @@
-//! Removes the `-stray` directory of a replaced replica, or of truncated records, once the replica
-//! has been intact and in the ISR for [`limits::STRAY_RETENTION_MS`]. A restart starts that again.
+//! Removes a `-stray` directory when its records are no longer needed:
 //!
-//! The id in such a name is the first half of the topic id, and a time. No other `-stray` directory
-//! has that form, so the directories of earlier topics and those of Kafka are never removed.
+//! - The metadata records the deletion of its topic.
+//! - Its replica has been intact and in the ISR for [`limits::STRAY_RETENTION_MS`]. A restart
+//!   starts that again. It does not apply to the records of a partition's only replica.
+//! - It has truncated records, and its partition has [`limits::TRUNCATED_STRAYS`] later ones.
 
-use ottla_log::files::aside_name;
+use ottla_log::files::StrayKind;
 use ottla_machine::{Emit, Level, Name, Now, Time, sometimes};
+use ottla_metadata::Image;
 
 use crate::lifecycle::opener::Opener;
 use crate::log_dirs::log_dir::LogDirs;
-use crate::partition::{Partition, Partitions};
+use crate::partition::Partitions;
+use crate::partition::stray::StrayName;
 use crate::state::operations::Operations;
 use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{ShardEffects, limits};
@@ -17,31 +20,8 @@ use crate::{ShardEffects, limits};
 #[derive(Clone, Debug)]
 struct Stray {
     dir: usize,
-    name: Name,
-    /// The directory name and the id that its name consists of.
-    partition: Name,
-    id: [u8; 16],
+    name: StrayName,
     in_sync_since: Option<Time>,
-}
-
-impl Stray {
-    fn parse(dir: usize, name: Name) -> Option<Stray> {
-        let (partition, id) = name.as_str().strip_suffix("-stray")?.rsplit_once('.')?;
-        Some(Stray {
-            dir,
-            partition: Name::new(partition).ok()?,
-            id: u128::from_str_radix(id, 16).ok()?.to_be_bytes(),
-            name,
-            in_sync_since: None,
-        })
-    }
-
-    fn is_replaced_by(&self, partition: &Partition) -> bool {
-        let topic_id = partition.id.topic_id.0;
-        self.id[..8] == topic_id[..8]
-            && self.id != topic_id
-            && self.name == aside_name(&partition.dir_name, &self.id, "stray")
-    }
 }
 
 /// The `-stray` directories of all log directories.
@@ -49,45 +29,106 @@ impl Stray {
 pub(crate) struct Strays(Vec<Stray>);
 
 impl Strays {
-    pub fn add(&mut self, now: Now, dir: usize, name: Name, timers: &mut ShardTimers) {
-        self.0.extend(Stray::parse(dir, name));
-        self.schedule(now, timers);
+    pub fn add(&mut self, dir: usize, name: StrayName) {
+        self.0.push(Stray {
+            dir,
+            name,
+            in_sync_since: None,
+        });
     }
 
-    fn schedule(&self, now: Now, timers: &mut ShardTimers) {
-        let at = now.mono.after_ms(limits::STRAY_CHECK_MS);
-        timers.set(ShardTimer::Strays, (!self.0.is_empty()).then_some(at));
+    /// Each one's log directory and name.
+    pub fn names(&self) -> impl Iterator<Item = (usize, &Name)> {
+        self.0.iter().map(|it| (it.dir, &it.name.name))
+    }
+
+    /// Checks them in this turn, because some may belong to a deleted topic.
+    pub fn check_now(&self, now: Now, timers: &mut ShardTimers) {
+        timers.set(ShardTimer::Strays, (!self.0.is_empty()).then_some(now.mono));
+    }
+}
+
+/// The `-stray` directories, with the shared state that they need.
+pub(crate) struct StrayRemover<'a> {
+    pub state: &'a mut Strays,
+    pub partitions: &'a Partitions,
+    pub opener: &'a Opener,
+    pub image: &'a Image,
+    pub dirs: &'a mut LogDirs,
+    pub operations: &'a mut Operations,
+    pub timers: &'a mut ShardTimers,
+}
+
+impl StrayRemover<'_> {
+    /// Handles a directory that was just set aside.
+    pub fn on_set_aside(&mut self, now: Now, dir: usize, name: StrayName, fx: &mut ShardEffects) {
+        if name.is_deleted(self.image) {
+            return self.remove(dir, name, "its topic was deleted", fx);
+        }
+        if name.is(StrayKind::Truncated) {
+            self.limit_truncated(&name.partition, fx);
+        }
+        self.state.add(dir, name);
+        self.schedule(now);
+    }
+
+    /// Leaves space for one more directory with truncated records of this partition.
+    fn limit_truncated(&mut self, partition: &Name, fx: &mut ShardEffects) {
+        let slot = self.opener.owner_of(partition);
+        let Some(partition) = slot.and_then(|it| self.partitions.get(it)) else {
+            return;
+        };
+        let is_its = |it: &Stray| it.name.is(StrayKind::Truncated) && it.name.belongs_to(partition);
+        // Startup lists them by name, and so in the order of their times.
+        let mut earlier = Vec::from_iter(self.state.0.extract_if(.., |it| is_its(it)));
+        let excess = earlier.len().saturating_sub(limits::TRUNCATED_STRAYS - 1);
+        self.state.0.extend(earlier.drain(excess..));
+        for Stray { dir, name, .. } in earlier {
+            self.remove(dir, name, "its replica has truncated its log again", fx);
+        }
     }
 
     /// Removes the directories that are due.
-    pub fn on_timer(
-        &mut self,
-        now: Now,
-        (partitions, opener): (&Partitions, &Opener),
-        dirs: &mut LogDirs,
-        operations: &mut Operations,
-        timers: &mut ShardTimers,
-        fx: &mut ShardEffects,
-    ) {
+    pub fn on_timer(&mut self, now: Now, fx: &mut ShardEffects) {
         let retention_ms = limits::STRAY_RETENTION_MS.of(fx.switch()) as i64;
-        let is_due = |stray: &mut Stray| {
-            let slot = opener.owner_of(&stray.partition);
-            let partition = slot.and_then(|it| partitions.get(it));
-            let is_in_sync = partition.is_some_and(|it| {
-                let is_intact = it
-                    .open_log()
-                    .is_some_and(|it| it.corrupt_ranges().next().is_none());
-                stray.is_replaced_by(it) && is_intact && it.metadata.isr.contains(&it.node)
-            });
-            stray.in_sync_since = is_in_sync.then(|| stray.in_sync_since.unwrap_or(now.mono));
-            (stray.in_sync_since).is_some_and(|it| it.after_ms(retention_ms) <= now.mono)
-        };
-        for Stray { dir, name, .. } in self.0.extract_if(.., is_due) {
-            sometimes!(fx, "the directory of a replaced replica was removed");
-            let text = format!("removing {name}, because its replica has been in sync for a day");
-            fx.note(Level::Info, text);
-            dirs.remove_directory(dir, name, operations, fx);
+        for mut stray in std::mem::take(&mut self.state.0) {
+            let since = stray.in_sync_since.unwrap_or(now.mono);
+            stray.in_sync_since = self.is_replaced(&stray.name).then_some(since);
+            if stray.name.is_deleted(self.image) {
+                self.remove(stray.dir, stray.name, "its topic was deleted", fx);
+            } else if stray.in_sync_since.is_some() && since.after_ms(retention_ms) <= now.mono {
+                sometimes!(fx, "the directory of a replaced replica was removed");
+                let why = "its replica has been in sync for a day";
+                self.remove(stray.dir, stray.name, why, fx);
+            } else {
+                self.state.0.push(stray);
+            }
         }
-        self.schedule(now, timers);
+        self.schedule(now);
+    }
+
+    /// Whether an intact, in-sync replica has taken the directory's place.
+    fn is_replaced(&self, name: &StrayName) -> bool {
+        let slot =
+            (self.opener.owner_of(&name.partition)).filter(|_| !name.is(StrayKind::OnlyCopy));
+        slot.and_then(|it| self.partitions.get(it))
+            .is_some_and(|it| {
+                let log = it.open_log();
+                let is_intact = log.is_some_and(|it| it.corrupt_ranges().next().is_none());
+                name.belongs_to(it) && is_intact && it.metadata.isr.contains(&it.node)
+            })
+    }
+
+    fn remove(&mut self, dir: usize, name: StrayName, why: &str, fx: &mut ShardEffects) {
+        let name = name.name;
+        fx.note(Level::Info, format!("removing {name}, because {why}"));
+        self.dirs.remove_directory(dir, name, self.operations, fx);
+    }
+
+    fn schedule(&mut self, now: Now) {
+        if !self.state.0.is_empty() && !self.timers.has(ShardTimer::Strays) {
+            let at = now.mono.after_ms(limits::STRAY_CHECK_MS);
+            self.timers.set(ShardTimer::Strays, Some(at));
+        }
     }
 }

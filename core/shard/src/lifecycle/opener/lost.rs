@@ -11,6 +11,7 @@
 //!
 //! A replica is reset only while it is in neither the ISR nor the ELR.
 
+use ottla_log::files::StrayKind;
 use ottla_machine::{Dir, Level, Now, Owner, sometimes};
 
 use super::Opener;
@@ -35,6 +36,14 @@ impl Partition {
         self.report_once(Level::Error, text, fx);
     }
 
+    /// Starts renaming the directory that has just been checked to the `-stray` name with this id.
+    pub(super) fn rename_directory(&mut self, id: [u8; 16], fx: &mut ShardEffects) {
+        let PartitionStage::Checking(check) = &mut self.stage else {
+            unreachable!("only a check has an outcome");
+        };
+        check.rename(id, fx);
+    }
+
     /// Starts renaming the directory of a lost replica in the log directory `dir`.
     pub(super) fn set_lost_files_aside(
         &mut self,
@@ -43,9 +52,7 @@ impl Partition {
         dir: Dir,
         fx: &mut ShardEffects,
     ) {
-        let mut id = self.id.topic_id.0;
-        // The replica may be lost again, so the new name includes the time.
-        id[8..].copy_from_slice(&now.wall.0.to_be_bytes());
+        let id = StrayKind::Replaced.id(self.id.topic_id.0, now.wall);
         let check = DirectoryCheck::set_aside(owner, dir, self.dir_name.clone(), id, fx);
         self.stage = PartitionStage::Checking(check);
     }

@@ -8,6 +8,7 @@
 //! - At most [`limits::OPENING`] replicas are opening in each log directory, or
 //!   [`limits::TRUNCATING_FACTOR`] times as many while logs are truncated.
 //! - A log opens only a directory that belongs to its partition (`partition::directory`).
+//! - An eligible replica does not start empty beside records that were set aside as unassigned.
 //! - A log without a directory opens only if no checkpoint lists an earlier topic of that name.
 
 mod lost;
@@ -21,6 +22,7 @@ use ottla_machine::{Emit, Fault, Level, Name, Names, Now, Switch, Time, sometime
 
 pub(crate) use names::report_set_aside;
 
+use crate::partition::stray::StrayName;
 use crate::partition::{Partition, PartitionStage, Partitions};
 use crate::state::timers::{ShardTimer, ShardTimers};
 use crate::{LOGS, ShardEffects, Start, limits};
@@ -42,6 +44,12 @@ pub(crate) struct Opener {
     owners: BTreeMap<Name, u32>,
     /// The slots that wait for the owner of each name. Some may have been freed since.
     successors: BTreeMap<Name, Vec<u32>>,
+    /// The key of a name that is taken while its directory is checked (`unassigned`).
+    reserved: Option<Name>,
+    /// Slots whose directory belongs to an earlier assignment.
+    reassigned: BTreeSet<u32>,
+    /// The directories that earlier runs have set aside for lack of an assignment.
+    unassigned: Vec<StrayName>,
     /// Slots that wait for a save of the checkpoints to free their name.
     unsaved: BTreeSet<u32>,
     urgent: VecDeque<u32>,
@@ -102,6 +110,9 @@ impl Default for Opener {
             spellings: Spellings::default(),
             owners: BTreeMap::new(),
             successors: BTreeMap::new(),
+            reserved: None,
+            reassigned: BTreeSet::new(),
+            unassigned: Vec::new(),
             unsaved: BTreeSet::new(),
             urgent: VecDeque::new(),
             queued: VecDeque::new(),

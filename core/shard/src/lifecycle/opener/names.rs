@@ -10,6 +10,7 @@ use ottla_metadata::Image;
 use super::Opener;
 use crate::ShardEffects;
 use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::stray::StrayName;
 use crate::partition::{Partition, PartitionStage, Partitions};
 use crate::state::operations::{OpKind, Operations};
 use crate::state::settings::has_coordinator;
@@ -28,11 +29,56 @@ impl Opener {
         self.found.get(name).copied()
     }
 
-    /// The unopened directories in order, each with whether a replica has or wants its name.
-    pub fn unopened(&self, from: Bound<Name>) -> impl Iterator<Item = (&Name, bool)> {
-        self.found
-            .range((from, Bound::Unbounded))
-            .map(|(name, _)| (name, self.owner_of(name).is_some()))
+    /// Registers a directory that an earlier run has set aside for lack of an assignment.
+    pub fn on_unassigned_found(&mut self, name: StrayName) {
+        self.unassigned.push(name);
+    }
+
+    /// Makes a replica that is being added set aside the directory that has its name.
+    pub fn on_reassigned(&mut self, slot: u32, name: &Name) {
+        if self.found.contains_key(name) {
+            self.reassigned.insert(slot);
+        }
+    }
+
+    /// The unopened directories in order.
+    pub fn unopened(&self, from: Bound<Name>) -> impl Iterator<Item = &Name> {
+        let rest = self.found.range((from, Bound::Unbounded));
+        rest.map(|(name, _)| name)
+    }
+
+    /// The log directories that contain a directory with this name, unless a replica owns it.
+    pub fn unclaimed_in(&self, name: &Name) -> impl Iterator<Item = usize> {
+        let duplicates = self.duplicates.get(name).into_iter().flatten();
+        let is_unclaimed = self.owner_of(name).is_none();
+        let all = self.found.get(name).into_iter().chain(duplicates);
+        all.copied().filter(move |_| is_unclaimed)
+    }
+
+    pub fn is_unclaimed(&self, name: &Name, dir: usize) -> bool {
+        self.unclaimed_in(name).any(|it| it == dir)
+    }
+
+    /// Keeps new replicas from an unclaimed name until [`Opener::end_reservation`].
+    pub fn reserve_name(&mut self, name: &Name) {
+        self.reserved = Some(self.spellings.key(name));
+    }
+
+    pub fn end_reservation(&mut self, partitions: &mut Partitions, dirs: &mut LogDirs) {
+        let key = self.reserved.take().expect("a name is reserved");
+        for successor in self.successors.remove(&key).unwrap_or_default() {
+            self.claim_name(successor, partitions, dirs);
+        }
+    }
+
+    /// Forgets an unclaimed directory that log directory `dir` no longer contains.
+    pub fn on_gone(&mut self, name: &Name, dir: usize) {
+        let others = Vec::from_iter(self.unclaimed_in(name).filter(|it| *it != dir));
+        self.found.remove(name);
+        self.duplicates.remove(name);
+        for other in others {
+            self.on_found(name.clone(), other);
+        }
     }
 
     pub fn owner_of(&self, name: &Name) -> Option<u32> {
@@ -120,7 +166,8 @@ impl Opener {
             return; // it has its name, or its topic was deleted
         };
         let (name, key) = (partition.dir_name.clone(), partition.key());
-        let is_taken = self.owner_of(&name).is_some_and(|owner| owner != slot);
+        let is_taken = self.owner_of(&name).is_some_and(|owner| owner != slot)
+            || (self.reserved.as_ref()).is_some_and(|it| *it == self.spellings.key(&name));
         if is_taken || self.found_spelling(&name).is_some() {
             let successors = self.successors.entry(self.spellings.key(&name));
             successors.or_default().push(slot);
@@ -195,6 +242,7 @@ impl Opener {
     ) {
         self.finish_opening(partition);
         self.disk_full.remove(&slot);
+        self.reassigned.remove(&slot);
         self.release_name(slot, &partition.dir_name, partitions, dirs);
     }
 

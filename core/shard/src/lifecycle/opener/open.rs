@@ -1,6 +1,7 @@
 //! Opens one replica: checks its directory, decides between a clean start and recovery, and creates
 //! its log.
 
+use ottla_log::files::StrayKind;
 use ottla_log::{Log, Place, Start};
 use ottla_machine::{Emit, Fault, Level, Now, Spend, sometimes};
 use ottla_replica::Replica;
@@ -10,6 +11,7 @@ use crate::ShardEffects;
 use crate::log_dirs::checkpoints::CheckpointedOffsets;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::directory::{CheckOutcome, DirectoryCheck};
+use crate::partition::stray::StrayName;
 use crate::partition::{Partition, PartitionStage, Partitions};
 
 impl Opener {
@@ -58,7 +60,7 @@ impl Opener {
         } else if self.found.contains_key(&name) || self.has_lost_directory(partition, dirs) {
             // The check creates a missing directory, and the log then finds its holes.
             self.found.insert(name.clone(), partition.dir);
-            let topic_id = partition.id.topic_id.0;
+            let topic_id = Some(partition.id.topic_id.0);
             let check = DirectoryCheck::begin(
                 owner,
                 dir.dir,
@@ -73,6 +75,13 @@ impl Opener {
             return Err((slot, OpenFailure::Unusable(why)));
         } else if partition.is_elsewhere(dirs) || partition.may_be_on_failed_dir(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
+        } else if let Some(stray) = self.hidden_records(partition, dirs) {
+            let why = format!(
+                "{name} was renamed to {} while the metadata did not assign it to this node. Stop \
+                 the node, and rename it back, or remove it to start empty",
+                stray.name
+            );
+            return Err((slot, OpenFailure::Unusable(why)));
         } else {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         }
@@ -93,18 +102,19 @@ impl Opener {
         let (dir, name, key) = (partition.dir, partition.dir_name.clone(), partition.key());
         match outcome {
             CheckOutcome::Pending => {}
+            CheckOutcome::Other(id) => {
+                sometimes!(fx, "the directory of an earlier topic was set aside");
+                partition.rename_directory(StrayKind::Unassigned.id(id, now.wall), fx);
+            }
+            CheckOutcome::Ours if self.reassigned.contains(&slot) => {
+                let id = partition.id.topic_id.0;
+                partition.rename_directory(StrayKind::Unassigned.id(id, now.wall), fx);
+            }
             CheckOutcome::Ours => self.open_checked(now, slot, partitions, dirs, fx),
-            CheckOutcome::SetAside(stray) => {
+            CheckOutcome::SetAside(_) => {
                 partition.stage = PartitionStage::AwaitingName;
                 self.found.remove(&name);
                 self.finish_opening(partition);
-                let origin = match partition.integrity.is_replacement() {
-                    true => "holds a lost replica that will be fetched again",
-                    false => "belongs to an earlier topic with this name",
-                };
-                let text =
-                    format!("directory {name} {origin}: renamed it to {stray}, which is not used");
-                fx.note(Level::Warn, text);
                 dirs[dir].checkpoints.forget(&key);
                 if partition.leaving {
                     return Err(OpenFailure::Deleted);
@@ -127,6 +137,16 @@ impl Opener {
         Ok(())
     }
 
+    /// The directory with the records of a replica that may lead, and has never opened since that
+    /// was set aside. Metadata that was rolled back for a while causes this.
+    fn hidden_records(&self, partition: &Partition, dirs: &LogDirs) -> Option<&StrayName> {
+        let may_lead = partition.is_in_isr_or_elr() || partition.is_last_known_leader();
+        let is_added = partition.metadata.adding.contains(&partition.node);
+        let is_hidden = may_lead && !is_added && partition.inventory_entry(dirs).is_none();
+        let strays = is_hidden.then_some(&self.unassigned)?;
+        strays.iter().find(|it| it.belongs_to(partition))
+    }
+
     /// Whether the replica had records in its log directory, and cannot be in another one.
     fn has_lost_directory(&self, partition: &Partition, dirs: &LogDirs) -> bool {
         let belongs_here = !partition.is_elsewhere(dirs) && !dirs.has_failed();
@@ -147,10 +167,9 @@ impl Opener {
         let partition = &mut partitions[slot];
         let checkpoints = &dirs[partition.dir].checkpoints;
         if checkpoints.lists_other_topic(&partition.key(), partition.id)
-            && let PartitionStage::Checking(check) = &mut partition.stage
+            || self.reassigned.contains(&slot)
         {
-            check.rename(fx);
-            return;
+            return partition.rename_directory(partition.id.topic_id.0, fx);
         }
         if let Some(why) = why {
             let name = &partition.dir_name;
@@ -189,7 +208,7 @@ impl Opener {
     }
 
     fn open_log(
-        &self,
+        &mut self,
         now: Now,
         slot: u32,
         start: Start,
@@ -197,6 +216,7 @@ impl Opener {
         dirs: &LogDirs,
         fx: &mut ShardEffects,
     ) {
+        self.reassigned.remove(&slot);
         let owner = partitions.log_owner(slot);
         let partition = &mut partitions[slot];
         let dir = &dirs[partition.dir];

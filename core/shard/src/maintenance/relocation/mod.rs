@@ -160,7 +160,7 @@ impl Relocations {
     }
 
     /// The directories of earlier runs' moves whose replica this node no longer has.
-    pub fn orphans(&self, partitions: &Partitions) -> Vec<Name> {
+    pub fn orphans(&self, partitions: &Partitions) -> Vec<(usize, Name)> {
         let mut rest = Relocations {
             found: self.found.clone(),
             ..Relocations::default()
@@ -168,7 +168,7 @@ impl Relocations {
         for (_, partition) in partitions.iter() {
             rest.take_found(&partition.dir_name);
         }
-        rest.found.into_values().flatten().map(|it| it.1).collect()
+        rest.found.into_values().flatten().collect()
     }
 
     /// Requests a move to log directory `to`. A replica that does not exist yet is created there.
