@@ -203,3 +203,38 @@ fn deleted_records_are_logged_once_even_after_a_close_or_a_timeout() {
     harness.release(false);
     assert_eq!(harness.audit_lines(), [""; 0]);
 }
+
+#[test]
+fn accepted_loss_is_logged_with_its_outcomes_unless_one_is_invalid() {
+    let mut harness = secured(&[]);
+    harness.topic("t", 2);
+    harness.set_acls(&[allow(Delete, Topic)]);
+    let partition = |(partition_index, outcome)| accept_loss_request::AcceptLossPartition {
+        partition_index,
+        transactions: vec![accept_loss_request::AcceptLossTransaction {
+            first_offset: 7,
+            outcome,
+        }],
+    };
+    let topics = vec![accept_loss_request::AcceptLossTopic {
+        name: "t".into(),
+        partitions: [(0, 9), (1, 1), (2, 0)].map(partition).into(),
+    }];
+    let accept = AcceptLossRequest { topics };
+    let conn = harness.connect();
+    let frame = request(ApiKey::AcceptLoss, 0, 42, |w, v| accept.encode(w, v));
+    harness.send(conn, &frame);
+
+    let frames = harness.frames(conn);
+    let (_, mut body) = crate::tests::harness::opened(ApiKey::AcceptLoss, 0, &frames[0]);
+    let response = AcceptLossResponse::decode(&mut body, 0).expect("a response");
+    let errors = response.topics[0].partitions.iter().map(|it| it.error_code);
+    let expected = [
+        ottla_protocol::ErrorCode::InvalidRequest,
+        ottla_protocol::ErrorCode::None,
+        ottla_protocol::ErrorCode::UnknownTopicOrPartition,
+    ];
+    assert!(errors.eq(expected.map(|it| it.code())));
+    let change = "partition 1, with Commit for the transaction at offset 7\"";
+    assert!(matches!(harness.audit_lines()[..], [it] if it.ends_with(change)));
+}
