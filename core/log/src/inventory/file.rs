@@ -133,8 +133,12 @@ impl InventoryFile {
 /// The sections that are in effect. Later bytes belong to an unfinished append.
 fn sections(bytes: &[u8]) -> Option<&[u8]> {
     let len = bytes.get(MAGIC.len()..)?.try_get_u64().ok()?;
-    let header = InventoryFile::header(len);
-    (bytes.get(..usize::try_from(len).ok()?)?).strip_prefix(&header[..])
+    let end = match bytes.starts_with(&InventoryFile::header(len)) {
+        true => usize::try_from(len).ok()?,
+        // A power loss can tear the header, but only after the last section is durable.
+        false => bytes.len(),
+    };
+    bytes.get(HEADER_LEN..end).filter(|it| !it.is_empty())
 }
 
 fn put_entry(out: &mut Vec<u8>, entry: &InventoryEntry) {
@@ -301,14 +305,29 @@ mod tests {
     }
 
     #[test]
+    fn torn_header_leaves_one_of_the_two_versions() {
+        let (later, before, after) = appended();
+        for at in 0..HEADER_LEN {
+            for (first, second) in [(&before, &after), (&after, &before)] {
+                let torn = [&first[..at], &second[at..]].concat();
+                let expected = if torn == before { &file() } else { &later };
+                assert_eq!(InventoryFile::parse(&torn).ok().as_ref(), Some(expected));
+            }
+        }
+    }
+
+    #[test]
     fn every_flipped_bit_and_every_truncation_is_detected() {
-        let (_, _, bytes) = appended();
+        let (later, _, bytes) = appended();
         for at in 0..bytes.len() {
             assert!(InventoryFile::parse(&bytes[..at]).is_err());
             for bit in 0..8 {
                 let mut flipped = bytes.clone();
                 flipped[at] ^= 1 << bit;
-                assert!(InventoryFile::parse(&flipped).is_err());
+                // The sections themselves show the length.
+                let is_harmless = (MAGIC.len()..HEADER_LEN).contains(&at);
+                let parsed = InventoryFile::parse(&flipped).ok();
+                assert_eq!(parsed.as_ref(), is_harmless.then_some(&later));
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Replacing a large inventory for each change would cost quadratic time, so `checkpoints` appends
-//! the changed entries to it. They take effect with the length in the file's header, which is within
-//! one sector. A torn append thus never looks like corruption, nor corruption like an older version.
+//! the changed entries to it. They take effect with the length in the file's header. A torn append
+//! thus never looks like corruption, nor corruption like an older version.
 //!
 //! ```text
 //! Opening -> Writing -> Syncing -> Committing -> SyncingCommit -> Closing
