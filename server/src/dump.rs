@@ -92,6 +92,7 @@ impl FileType {
             FileName::Unconfirmed(_)
             | FileName::Unreplayed(_)
             | FileName::Guessed(_)
+            | FileName::Erased(_)
             | FileName::Unchained(_) => {
                 return None;
             }

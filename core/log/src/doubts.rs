@@ -71,7 +71,7 @@ impl Log {
 
     /// Whether a marker file is not durable yet.
     pub fn is_marking(&self) -> bool {
-        self.rewrites.has_marker()
+        self.rewrites.has_marker() || self.is_erased_file_due()
     }
 
     /// Ends that doubt, because other replicas have shown that the log lacks no committed offset.

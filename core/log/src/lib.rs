@@ -15,6 +15,7 @@
 //! | `segments`, `indexes` | Segment files and their metadata |
 //! | `producer_state`, `leader_epochs` | Duplicate detection, transactions, and leader epochs |
 //! | `retention`, `compaction` | Deleting and compacting old segments |
+//! | `erased` | How far compaction has removed tombstones, and whether a replica may have missed one |
 //! | `scrub` | Verifying the segments of an open log, and filling their holes |
 //! | `tiered`, `remote` | Records in an object store, and the formats of its objects |
 //! | `shutdown` | Clean shutdown, and deleting a log |
@@ -47,6 +48,7 @@ mod compaction;
 mod config;
 mod disk;
 mod doubts;
+mod erased;
 pub mod files;
 mod filler;
 mod header_repair;
@@ -77,6 +79,7 @@ pub use compaction::filter::{Chunk, Deletions, Filtered, Filtering, Mapped, Mapp
 pub use config::LogConfig;
 pub use disk::load::{Load, Loading};
 pub use disk::rewrite::{Progress, Rewrite};
+pub use erased::{Continuity, Supplier};
 pub use filler::filler;
 pub use header_repair::repair_header;
 pub use job::{LogJob, LogProduct};

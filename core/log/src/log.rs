@@ -13,6 +13,7 @@ use crate::compaction::CompactionState;
 use crate::disk::ops::{Ops, PendingOp};
 use crate::disk::{Directory, DirectoryState};
 use crate::doubts::Doubts;
+use crate::erased::Erased;
 use crate::indexes::AbortedTransactions;
 use crate::inventory::Pins;
 use crate::leader_epochs::SavedEpochs;
@@ -67,6 +68,7 @@ pub struct Log {
     pub(crate) sealed: SealedSegments,
     pub(crate) retention: Retention,
     pub(crate) compaction: CompactionState,
+    pub(crate) erased: Erased,
     pub(crate) scrub: ScrubState,
     /// Files that the log no longer reads, but that in-flight responses may still refer to.
     pub(crate) files_to_close: Vec<File>,
@@ -139,6 +141,7 @@ impl Log {
             sealed: SealedSegments::default(),
             retention: Retention::default(),
             compaction: CompactionState::default(),
+            erased: Erased::default(),
             scrub: ScrubState::default(),
             files_to_close: Vec::new(),
             modified: false,

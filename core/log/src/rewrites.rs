@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, shrink, sometimes};
+use ottla_machine::{
+    DiskOp, DiskOutput, Emit, Fault, File, Level, Name, Now, Offset, shrink, sometimes,
+};
 
 use crate::checkpoint::print_epochs;
 use crate::disk::DirectoryState;
@@ -30,6 +32,8 @@ pub(crate) enum Purpose {
     Snapshot(i64),
     /// A marker file; see [`crate::doubts`].
     Marker,
+    /// The file of this erased offset; see [`crate::erased`].
+    Erased(Offset),
 }
 
 /// The rewrite in progress.
@@ -114,7 +118,8 @@ impl Log {
         let epochs = self.epochs_due()
             && self.directory.state == DirectoryState::There
             && (self.phase == LogPhase::Open || self.roll_waits_for_epochs());
-        let any = epochs || !self.rewrites.queue.is_empty();
+        let erased = self.is_erased_file_due() && self.phase == LogPhase::Open;
+        let any = epochs || erased || !self.rewrites.queue.is_empty();
         any && self.retry_at.is_none() && self.rewrites.current.is_none()
     }
 
@@ -131,6 +136,7 @@ impl Log {
         }
         if self.rewrites.queue.is_empty() {
             self.write_epochs();
+            self.write_erased_file();
         }
         if let Some((purpose, name, bytes)) = self.rewrites.queue.pop_front() {
             shrink!(self.rewrites.queue);
@@ -169,6 +175,7 @@ impl Log {
                 Purpose::PartitionMetadata => self.on_metadata_written(),
                 Purpose::Snapshot(offset) => self.on_snapshot(offset, fx),
                 Purpose::Epochs => self.epochs.end_saving(true),
+                Purpose::Erased(offset) => self.on_erased_file_written(offset),
                 Purpose::Index(_) | Purpose::Aborted(_) | Purpose::Marker => {}
             },
             // The rewrite failed because the directory is being removed.
@@ -206,7 +213,7 @@ impl Log {
                 self.epochs.end_saving(false);
                 self.retry_at = Some(now.mono.after(RETRY));
             }
-            Purpose::Snapshot(_) | Purpose::Aborted(_) | Purpose::Marker => {
+            Purpose::Snapshot(_) | Purpose::Aborted(_) | Purpose::Marker | Purpose::Erased(_) => {
                 self.rewrite_again(rejected.purpose, rejected.rewrite, now, fx);
             }
             Purpose::Index(base) => {

@@ -59,6 +59,7 @@ Responses []FetchableTopicResponse 0+
     SnapshotId SnapshotId 12+ tag 2
       EndOffset int64 0+ = -1
       Epoch int32 0+ = -1
+    ErasedOffset int64 12+ tag 10000 ignorable = -1
     AbortedTransactions []AbortedTransaction 4+ null 4+ ignorable
       ProducerId int64 4+
       FirstOffset int64 4+

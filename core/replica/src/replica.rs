@@ -118,6 +118,7 @@ impl Replica {
             }
             self.resign(fx, out);
         }
+        self.log.end_copy();
         if self.log.latest_epoch() != term.epoch {
             self.log.start_epoch(term.epoch, fx);
         }

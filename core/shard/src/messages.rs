@@ -387,6 +387,8 @@ pub struct Fetched {
     pub log_start: Offset,
     /// The leader's log end offset if the fetch was out of range, otherwise -1.
     pub log_end: Offset,
+    /// The other log's [`ottla_log::Log::erased_offset`]. Kafka reports none.
+    pub erased_offset: Option<Offset>,
     /// After a [`LOG_END_PROBE`], the other log's [`ottla_log::Log::unconfirmed_end`].
     pub unconfirmed_end: Option<Offset>,
     /// Record batches. The last one may be incomplete.
@@ -727,6 +729,8 @@ pub struct ReadAnswer {
     pub last_stable_offset: Offset,
     /// The log start offset.
     pub log_start_offset: Offset,
+    /// For another replica: [`ottla_log::Log::erased_offset`].
+    pub erased_offset: Option<Offset>,
     /// The reader's log has diverged: epoch and end offset to truncate to.
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// For `ReadCommitted`: producer id and first offset of aborted transactions in range.

@@ -175,10 +175,10 @@ impl<'m> Sampler<'m> {
             }
         }
         if self.flexible {
-            tagged.sort();
             if self.unknown_tags {
                 tagged.push((1_000, vec![0xff; 3]));
             }
+            tagged.sort();
             uvarint(&mut bytes, tagged.len());
             for (tag, value) in tagged {
                 uvarint(&mut bytes, tag as usize);

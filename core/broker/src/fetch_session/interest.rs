@@ -46,6 +46,8 @@ pub(crate) struct SeenOffsets {
     pub last_stable_offset: i64,
     /// The log start offset.
     pub log_start_offset: i64,
+    /// The erased offset for another replica, or -1.
+    pub erased_offset: i64,
     /// Whether the follower has all records and knows the high watermark.
     pub caught_up: bool,
 }
@@ -56,6 +58,7 @@ impl SeenOffsets {
         high_watermark: -1,
         last_stable_offset: -1,
         log_start_offset: -1,
+        erased_offset: -1,
         caught_up: false,
     };
 }
@@ -175,6 +178,7 @@ impl Interest {
             high_watermark: answer.high_watermark.0,
             last_stable_offset: answer.last_stable_offset.0,
             log_start_offset: answer.log_start_offset.0,
+            erased_offset: answer.erased_offset.map_or(-1, |it| it.0),
             caught_up: answer.caught_up,
         };
         let held_back =

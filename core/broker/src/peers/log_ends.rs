@@ -53,6 +53,7 @@ pub(super) fn read_result(
         high_watermark: Offset(-1),
         log_start: Offset(-1),
         log_end: Offset(-1),
+        erased_offset: None,
         unconfirmed_end: None,
         records: Bytes::new(),
     });

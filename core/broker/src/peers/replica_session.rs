@@ -201,6 +201,7 @@ mod tests {
                 high_watermark: Offset(0),
                 log_start: Offset(0),
                 log_end: Offset(-1),
+                erased_offset: Some(Offset(0)),
                 unconfirmed_end: None,
                 records: Bytes::from_static(b"all that fits"),
             };

@@ -119,6 +119,7 @@ pub(super) fn read_response(
                 high_watermark: Offset(part.high_watermark),
                 log_start: Offset(part.log_start_offset),
                 log_end: Offset(-1),
+                erased_offset: (0 <= part.erased_offset).then_some(Offset(part.erased_offset)),
                 unconfirmed_end: None,
                 records: match part.records {
                     Some(Records::Bytes(bytes)) => body.slice_ref(bytes),

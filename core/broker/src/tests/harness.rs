@@ -628,6 +628,7 @@ impl Harness {
             high_watermark: Offset(end),
             last_stable_offset: Offset(end),
             log_start_offset: Offset(0),
+            erased_offset: None,
             diverging: None,
             aborted: None,
             preferred: None,

@@ -1,9 +1,11 @@
 //! Routes a log's events to its running compaction.
 
+use std::sync::Arc;
+
 use ottla_machine::{DiskOutput, Emit, Fault, File, Now, Time, sometimes};
 
 use super::{CleanerStep, Compaction};
-use crate::{Log, LogEvent, LogJob, LogPhase, LogProduct};
+use crate::{Deletions, Log, LogEvent, LogJob, LogPhase, LogProduct};
 
 impl Log {
     /// Calls `step` on the running compaction, if there is one.
@@ -33,6 +35,14 @@ impl Log {
                 compaction.on_product(log, product, fx);
             }
         });
+    }
+
+    /// Makes the remaining jobs of the running compaction keep all tombstones and markers.
+    pub fn retain_deletions(&mut self) {
+        let running = self.compaction.running.as_deref_mut();
+        if let Some(it) = running.filter(|it| it.rules.deletions == Deletions::Expire) {
+            Arc::make_mut(&mut it.rules).deletions = Deletions::Retain;
+        }
     }
 
     /// Whether the running compaction can make progress now.

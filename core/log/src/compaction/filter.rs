@@ -27,7 +27,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ottla_machine::{CollectBTree, Now, ProducerId, Switch, plant};
+use ottla_machine::{CollectBTree, Now, Offset, ProducerId, Switch, plant};
 use ottla_record::{
     ABORT, Batch, Builder, BuilderSettings, COMMIT, Compression, Header, Malformed, NO_TIMESTAMP,
     Record, RecordHeader, Stream, TimestampType, control_kind,
@@ -321,6 +321,8 @@ pub struct Filtered {
     pub(crate) batches: Vec<(Header, Bytes)>,
     /// Whether any batch was removed or rebuilt.
     pub(crate) changed: bool,
+    /// The end of the last batch that may have lost a tombstone or a marker, or 0.
+    pub(crate) erased: Offset,
     pub(crate) horizon: Option<i64>,
 }
 
@@ -336,12 +338,17 @@ impl Filtering {
         let chunk = self.chunk.clone();
         let mut kept = Vec::new();
         let mut changed = false;
+        let mut erased = Offset(0);
         let mut seen = 0;
         let consumed = batches(&chunk, |batch, bytes| {
             seen += bytes.len();
             let last = self.last && chunk.ends && seen == chunk.bytes.len();
             let retention = self.retention_of(&batch, last)?;
-            changed |= !matches!(retention, BatchRetention::Unchanged);
+            let is_changed = !matches!(retention, BatchRetention::Unchanged);
+            changed |= is_changed;
+            if is_changed && self.rules.has_expired(horizon_of(batch.header())) {
+                erased = Offset(batch.header().next_offset());
+            }
             match retention {
                 BatchRetention::Removed => {}
                 BatchRetention::Unchanged => kept.push((*batch.header(), bytes)),
@@ -358,6 +365,7 @@ impl Filtering {
             consumed,
             batches: kept,
             changed,
+            erased,
             horizon: self.horizon,
         })
     }
@@ -365,7 +373,7 @@ impl Filtering {
     fn retention_of(&mut self, batch: &Batch<'_>, last: bool) -> Result<BatchRetention, String> {
         let header = batch.header();
         let rules = Arc::clone(&self.rules);
-        let horizon = header.has_delete_horizon().then_some(header.base_timestamp);
+        let horizon = horizon_of(header);
         let marker = is_marker(batch)?;
         let done_with = if marker {
             // A marker whose record has been removed ends no transaction.
@@ -436,6 +444,10 @@ impl Filtering {
         plant!(self.rules.switch, "tombstone-dropped-before-horizon" => let expired = true);
         newest && (record.value.is_some() || !expired)
     }
+}
+
+fn horizon_of(header: &Header) -> Option<i64> {
+    header.has_delete_horizon().then_some(header.base_timestamp)
 }
 
 /// Whether the batch is a transaction marker, or a marker whose record has been removed.

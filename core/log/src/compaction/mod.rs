@@ -106,6 +106,8 @@ struct Group {
     file: File,
     /// Whether the new segment differs from the old ones.
     changed: bool,
+    /// The offset below which it may lack their tombstones and markers.
+    erased: Offset,
     /// The synced size of the new segment. It is synced in parts, so that no acknowledgement waits
     /// behind one large sync.
     synced_bytes: u64,

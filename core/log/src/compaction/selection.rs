@@ -161,6 +161,8 @@ impl Log {
             self.compaction.ended = true;
             return;
         };
+        // Without the file, the next opening would take the compacted range for Kafka's work.
+        self.erased.prepare(self.erased_offset());
         let compaction = self.new_compaction(now, from..upto, map_bytes, deletions);
         self.compaction.running = Some(Box::new(compaction));
         let first = self.segments.range(..=from).next_back();

@@ -101,6 +101,7 @@ impl Compaction {
             made,
             file,
             changed: false,
+            erased: Offset(0),
             synced_bytes: 0,
             sync_started: Time::ZERO,
         });
@@ -181,6 +182,7 @@ impl Compaction {
         let alone = |group: &mut Group| !group.changed && group.bases.len() == 1;
         let Some(group) = self.group.take_if(alone) else {
             let group = self.group.as_ref().expect("a filtered source has a group");
+            log.erased.prepare(group.erased);
             log.save_arrival(group.made.arrival, group.file, fx);
             return self.take_step(log, CleanerStep::Syncing, fx);
         };
@@ -315,6 +317,7 @@ impl Compaction {
             return;
         };
         group.changed |= filtered.changed;
+        group.erased = group.erased.max(filtered.erased);
         let at = group.made.size;
         let (headers, bytes): (Vec<_>, Vec<_>) = filtered.batches.into_iter().unzip();
         for header in &headers {

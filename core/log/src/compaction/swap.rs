@@ -41,6 +41,9 @@ impl Compaction {
         if log.is_dropping() {
             return false;
         }
+        if !log.erased.is_stored() {
+            return false;
+        }
         let group = self.group.as_ref();
         let indexed = |base: &i64| log.rewrites.has_index(*base);
         group.is_some_and(|group| {
@@ -128,9 +131,16 @@ impl Compaction {
 
     /// Puts the new segment into effect and queues the old segments' remaining files for removal.
     pub(super) fn replace_segments(&mut self, log: &mut Log) {
-        let Some(Group { bases, made, .. }) = self.group.clone() else {
+        let Some(Group {
+            bases,
+            made,
+            erased,
+            ..
+        }) = self.group.clone()
+        else {
             return;
         };
+        log.erased.raise(erased);
         let base = made.base;
         // Retain the newest snapshot until there is a newer one. It may be the only record of
         // producers whose batches were removed.

@@ -30,6 +30,8 @@ pub enum FileName {
     Guessed(i64),
     /// `.unchained`: the segments up to this base offset may follow gaps that Kafka has left.
     Unchained(i64),
+    /// `.erased`: compaction has removed no tombstone or transaction marker from this offset on.
+    Erased(i64),
     /// An abandoned or unfinished file: `*.deleted`, `*.cleaned`, `*.tmp`, or the `*.swap` of an
     /// index that can be rebuilt.
     Orphan,
@@ -45,15 +47,20 @@ pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const UNCHAINED: &str = "unchained";
 pub(crate) const UNCONFIRMED: &str = "unconfirmed";
+pub(crate) const ERASED: &str = "erased";
 pub(crate) const GUESSED: &str = "guessed";
 pub(crate) const UNREPLAYED: &str = "unreplayed";
 
 impl FileName {
-    /// Whether it is an empty file that keeps a doubt through restarts.
+    /// Whether it is an empty file that keeps an offset through restarts.
     pub fn is_marker(self) -> bool {
         matches!(
             self,
-            Self::Unconfirmed(_) | Self::Unreplayed(_) | Self::Guessed(_) | Self::Unchained(_)
+            Self::Unconfirmed(_)
+                | Self::Unreplayed(_)
+                | Self::Guessed(_)
+                | Self::Unchained(_)
+                | Self::Erased(_)
         )
     }
 
@@ -86,6 +93,7 @@ impl FileName {
             "log.cleaned" => FileName::CleanedSegment(offset),
             UNCHAINED => FileName::Unchained(offset),
             UNCONFIRMED => FileName::Unconfirmed(offset),
+            ERASED => FileName::Erased(offset),
             GUESSED => FileName::Guessed(offset),
             UNREPLAYED => FileName::Unreplayed(offset),
             "index.swap" | "timeindex.swap" => FileName::Orphan,

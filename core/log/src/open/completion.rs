@@ -303,6 +303,11 @@ impl Opening {
         self.log.flushed = self.log.written;
         self.log.high_watermark = self.log.start;
         self.log.compaction.opened_end = self.log.written;
+        let erased = self.found.keys().filter_map(|file| match file {
+            FileName::Erased(offset) => Some(Offset(*offset)),
+            _ => None,
+        });
+        self.log.adopt_erased(erased.collect());
         if self.log.compaction.cleaned > self.log.written {
             // The cleaner checkpoint predates a truncation.
             self.log.compaction.cleaned = Offset(0);

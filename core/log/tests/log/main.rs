@@ -13,6 +13,7 @@ mod crash;
 mod cursor;
 mod deadlines;
 mod epochs;
+mod erased;
 mod fill;
 mod follower;
 mod gaps;

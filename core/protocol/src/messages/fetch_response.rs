@@ -161,6 +161,8 @@ pub struct PartitionData<'a> {
     pub current_leader: LeaderIdAndEpoch,
     /// Versions 12+, tag 2.
     pub snapshot_id: SnapshotId,
+    /// Versions 12+, tag 10000.
+    pub erased_offset: i64,
     /// All versions, nullable.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Versions 11+.
@@ -180,6 +182,7 @@ impl Default for PartitionData<'_> {
             diverging_epoch: EpochEndOffset::default(),
             current_leader: LeaderIdAndEpoch::default(),
             snapshot_id: SnapshotId::default(),
+            erased_offset: -1,
             aborted_transactions: Some(Vec::new()),
             preferred_read_replica: -1,
             records: None,
@@ -211,6 +214,7 @@ impl<'a> Element<'a> for PartitionData<'a> {
                     0 => it.diverging_epoch = Element::read(r, flexible, version)?,
                     1 => it.current_leader = Element::read(r, flexible, version)?,
                     2 => it.snapshot_id = Element::read(r, flexible, version)?,
+                    10000 => it.erased_offset = r.i64()?,
                     _ => {
                         r.rest();
                     }
@@ -260,6 +264,11 @@ impl<'a> Element<'a> for PartitionData<'a> {
             if self.snapshot_id != SnapshotId::default() {
                 let tag = w.open_tag(tags, 2);
                 self.snapshot_id.write(w, flexible, version)?;
+                w.close_tag(tag)?;
+            }
+            if self.erased_offset != -1 {
+                let tag = w.open_tag(tags, 10000);
+                w.i64(self.erased_offset);
                 w.close_tag(tag)?;
             }
         }

@@ -13,6 +13,7 @@
 //! - One log is compacted at a time, with one map and one chunk in memory. A compaction in a
 //!   stalled directory does not count, and finishes by itself when the disk recovers.
 //! - Tombstones and transaction markers are removed only while every assigned replica is in sync.
+//!   The erased offset therefore stands still while a replica copies the log, however slowly.
 
 use ottla_log::{ALL_DIRTY, Deletions, Log, LogProduct};
 use ottla_machine::{Emit, Now, Offset, Spend, plant};
@@ -191,7 +192,12 @@ impl LogCleaner<'_> {
     /// Passes the result of a compaction job to its log, unless the topic was deleted meanwhile.
     pub fn on_product(&mut self, job: PartitionOp, product: LogProduct, fx: &mut ShardEffects) {
         if self.partitions.is_current(job.slot, job.generation) {
+            let may_expire = is_fully_replicated(&self.partitions[job.slot]);
+            plant!(fx, "markers-compacted-while-replica-out-of-isr" => let may_expire = true);
             if let Some(replica) = self.partitions[job.slot].replica_mut() {
+                if !may_expire {
+                    replica.log_mut().retain_deletions();
+                }
                 replica.log_mut().on_product(product, fx);
             }
             self.partitions.mark_dirty(job.slot);

@@ -8,8 +8,8 @@
 //!   late, so those above its high watermark may be committed too. After a clean one, they are
 //!   set aside if the leader may have lost them (`absences`).
 
-use ottla_log::Log;
-use ottla_machine::{LeaderEpoch, Level, Offset, plant, sometimes};
+use ottla_log::{Continuity, Log, Supplier};
+use ottla_machine::{LeaderEpoch, Level, NodeId, Now, Offset, plant, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::Header;
 use ottla_replica::Replica;
@@ -19,6 +19,19 @@ use super::truncation::TruncationTarget;
 use crate::{Fetched, ShardEffects, ShardReply};
 
 impl Partition {
+    /// Decides whether the log may append the records that `node` has sent, with which it does not
+    /// diverge.
+    pub fn continue_from(&mut self, now: Now, node: NodeId, part: &Fetched) -> Continuity {
+        let supplier = Supplier {
+            node,
+            leader_epoch: part.leader_epoch,
+            erased_offset: part.erased_offset,
+        };
+        let log = self.open_log_mut().expect("a fetching replica is open");
+        plant!(log.switch(), "markers-compacted-while-replica-out-of-isr" => return Continuity::Intact);
+        log.continue_from(now, supplier, part.high_watermark)
+    }
+
     /// Whether the follower must keep the records that the leader's response would make it remove.
     /// It then logs an error, and proposes to replace the leader if it is eligible.
     pub fn refuses_truncation(

@@ -105,6 +105,7 @@ impl QueryEvaluator<'_> {
         if partition.is_fetch_by_leader(read) && log.hole_at(read.from).is_some() {
             return Err(FETCH_AT_HOLE.into());
         }
+        require_replaceable(replica, read)?;
         let end = visible(replica, read.isolation);
         if read.counts_only {
             answer.available = log.available_bytes(self.blocks, read.from, end, read.max_bytes)?;
@@ -140,11 +141,13 @@ impl QueryEvaluator<'_> {
     }
 
     fn empty_response(&self, replica: &Replica, read: &Read) -> ReadAnswer {
+        let is_replica = matches!(read.isolation, Isolation::Replica(_));
         ReadAnswer {
             awaits_store: false,
             high_watermark: replica.high_watermark(),
             last_stable_offset: replica.last_stable_offset(),
             log_start_offset: replica.log().start_offset(),
+            erased_offset: is_replica.then(|| replica.log().erased_offset()),
             diverging: None,
             aborted: None,
             preferred: self.preferred_replica(replica, read),
@@ -444,6 +447,18 @@ fn require_complete(
     let may_grow = is_elected && (!partition.integrity.may_lead() || partition.awaits_manifest());
     match is_consumer && (may_grow || replica.log().unconfirmed_end().is_some()) {
         true => Err(ErrorCode::NotLeaderOrFollower),
+        false => Ok(()),
+    }
+}
+
+/// Rejects a follower that would discard its log for this one, while it may have the only intact
+/// records of a hole here.
+fn require_replaceable(replica: &Replica, read: &Read) -> Result<(), ErrorCode> {
+    let log = replica.log();
+    let is_follower = matches!(read.isolation, Isolation::Replica(_)) && !is_repair(read);
+    let may_discard = is_follower && replica.leader().is_some() && read.from < log.erased_offset();
+    match may_discard && log.holes().any(|it| it.start < it.end.min(read.from)) {
+        true => Err(ErrorCode::KafkaStorageError),
         false => Ok(()),
     }
 }

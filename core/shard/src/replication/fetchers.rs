@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_log::{AppendRejection, RejectionKind};
+use ottla_log::{AppendRejection, Continuity, RejectionKind};
 use ottla_machine::{
     Emit, IdSet, LeaderEpoch, Level, NodeId, Now, Offset, Spend, Time, Timers, sometimes,
 };
@@ -68,6 +68,8 @@ pub(crate) enum FetchAction {
     Advance { committed: Range<Offset> },
     /// Stop fetching and truncate the log.
     Truncate(TruncationTarget),
+    /// Fetch everything again, because the log may have missed a tombstone or a marker.
+    Replace,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -442,6 +444,15 @@ impl Fetchers {
         partition.integrity.on_leader_accepted();
         if let Some(target) = restart_inside_batch(partition.open_log()?, &part) {
             return Some((slot, FetchAction::Truncate(target)));
+        }
+        match partition.continue_from(now, key.0, &part) {
+            Continuity::Intact => {}
+            Continuity::Pending => {
+                self.back_off(now, slot, limits::REPLICATION_BACKOFF_MS, timers);
+                partitions.mark_dirty(slot);
+                return None;
+            }
+            Continuity::Broken => return Some((slot, FetchAction::Replace)),
         }
         let fetcher = self.by_key.get_mut(&key)?;
         let is_at_end = part.records.is_empty();

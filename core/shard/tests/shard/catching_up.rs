@@ -46,6 +46,7 @@ fn respond(world: &mut World, round: &FetchRound, change: impl Fn(&mut Fetched))
             high_watermark: Offset(0),
             log_start: Offset(0),
             log_end: Offset(-1),
+            erased_offset: Some(Offset(0)),
             unconfirmed_end: None,
             records: Bytes::new(),
         };

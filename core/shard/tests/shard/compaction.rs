@@ -7,6 +7,7 @@ use ottla_record::{
 };
 use ottla_shard::{Fetched, Follower, Isolation, Read, ShardCommand};
 
+use crate::replication::replicating;
 use crate::world::{Setting, World, is_journaled, read_at};
 
 const TOMBSTONE: i64 = 1;
@@ -55,6 +56,7 @@ fn replicate(world: &mut World, batches: &[Bytes], end: i64) {
         high_watermark: Offset(end),
         log_start: Offset(0),
         log_end: Offset(-1),
+        erased_offset: Some(Offset(0)),
         unconfirmed_end: None,
         records: batches.concat().into(),
     };
@@ -106,6 +108,13 @@ fn compact_as_leader(world: &mut World, followers: &[i32]) -> Vec<i64> {
     left
 }
 
+/// The erased offset that the leader reports to a follower.
+fn erased_offset(world: &mut World) -> Option<Offset> {
+    let end = REPLICATED + world.sent.len() as i64;
+    let read = world.answer_read(replicating(2, end));
+    read.expect("the follower has caught up").erased_offset
+}
+
 #[test]
 fn tombstones_and_markers_stay_until_every_replica_is_in_sync() {
     let mut world = World::new(Setting::clean(1));
@@ -149,10 +158,13 @@ fn tombstones_and_markers_stay_until_every_replica_is_in_sync() {
         assert!(!values.iter().any(|it| it == removed), "{removed}");
     }
 
+    assert_eq!(erased_offset(&mut world), Some(Offset(0)));
+
     world.cluster.isr(1, 0, &[1, 2, 3]);
     world.follow();
     world.run();
     assert_eq!(compact_as_leader(&mut world, &[2, 3]), [0; 0]);
+    assert_eq!(erased_offset(&mut world), Some(Offset(COMMIT_MARKER + 1)));
 }
 
 #[test]

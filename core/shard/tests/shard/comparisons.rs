@@ -30,7 +30,7 @@ fn elected_after_a_loss(is_peer_fenced: bool) -> World {
     World::over(disk.media, cluster, Setting::seed(1)).up()
 }
 
-fn ends_at(offset: i64) -> impl FnOnce(&mut Fetched) {
+pub fn ends_at(offset: i64) -> impl FnOnce(&mut Fetched) {
     move |it| it.diverging = Some((LeaderEpoch(1), Offset(offset)))
 }
 

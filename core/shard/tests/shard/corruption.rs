@@ -443,6 +443,23 @@ fn compacted_replica_is_replaced_only_by_an_intact_one_and_its_stray_directory_e
 }
 
 #[test]
+fn leader_lets_no_follower_discard_the_records_of_its_hole() {
+    let mut world = world(&[1, 2], 1);
+    world.disk.put("t-0", "00000000000000000020.erased", b"");
+    let mut world = restart(world);
+    world.flip(14, 100);
+    world.serve_repairs(20, &[]);
+    assert_eq!(world.holes(), [(14, 15)]);
+    let mut erased_offset = |from| {
+        let read = world.answer_read(crate::replication::replicating(2, from));
+        read.map(|it| it.erased_offset)
+    };
+    assert_eq!(erased_offset(5), Ok(Some(Offset(20))));
+    assert_eq!(erased_offset(15), Err(ErrorCode::KafkaStorageError));
+    assert_eq!(erased_offset(20), Ok(Some(Offset(20))));
+}
+
+#[test]
 fn failed_read_while_opening_affects_only_its_partition() {
     let mut world = world(&[1], 1);
     assert!(world.stop());

@@ -111,6 +111,7 @@ pub fn compare(replica: &Replica, wanted: &FetchPosition) -> Fetched {
         high_watermark: end,
         log_start: Offset(0),
         log_end: Offset(-1),
+        erased_offset: Some(Offset(0)),
         unconfirmed_end: None,
         records: batch.cloned().unwrap_or_default(),
     }

@@ -19,6 +19,7 @@ mod crash;
 mod deletion;
 mod durability;
 mod dynamic_configs;
+mod erased;
 mod extractions;
 mod failed_relocations;
 mod faults;

@@ -119,6 +119,7 @@ pub(crate) fn answer(world: &mut World, from: i64, change: impl FnOnce(&mut Fetc
         high_watermark: Offset(0),
         log_start: Offset(0),
         log_end: Offset(-1),
+        erased_offset: Some(Offset(0)),
         unconfirmed_end: None,
         records: Bytes::new(),
     };

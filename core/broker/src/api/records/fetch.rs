@@ -445,6 +445,7 @@ fn build_response(interest: &Interest, isolation: Isolation) -> PartitionData<'s
         high_watermark: interest.seen.high_watermark,
         last_stable_offset: interest.seen.last_stable_offset,
         log_start_offset: interest.seen.log_start_offset,
+        erased_offset: interest.seen.erased_offset,
         aborted_transactions: (isolation == Isolation::ReadCommitted).then(Vec::new),
         preferred_read_replica: -1,
         records: Some(Records::Apart(interest.bytes())),

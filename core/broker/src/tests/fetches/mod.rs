@@ -224,6 +224,7 @@ fn response_joins_the_parts_of_a_read() {
         high_watermark: Offset(9),
         last_stable_offset: Offset(9),
         log_start_offset: Offset(0),
+        erased_offset: None,
         diverging: None,
         aborted: None,
         preferred: None,

@@ -7,12 +7,12 @@
 //! - Another log's last batch is ignored if it follows a gap and is not committed. Compaction
 //!   leaves gaps only between committed batches, so its base offset may be corrupt.
 
-use ottla_log::Log;
+use ottla_log::{Continuity, Log};
 use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 use ottla_replica::Promise;
-use ottla_replica::succession::{Candidate, Peer, PeerState, Step, Supply, Waiver};
+use ottla_replica::succession::{Candidate, Peer, PeerLog, PeerState, Step, Supply, Waiver};
 
 use super::peer::Response;
 use super::{Comparison, ComparisonView, Verdict};
@@ -227,12 +227,14 @@ impl Comparison {
                 self.progress.restore_near = Some(source.end);
                 return peer.set_supply(Supply::Blocked);
             }
-            None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
+            error => return peer.set_supply(supply_after(error)),
+        }
+        match partition.continue_from(now, node, part) {
+            Continuity::Pending => return,
+            Continuity::Broken if outranks(source, from, partition) => {
                 return peer.set_supply(Supply::Diverged);
             }
-            Some(FETCH_AT_HOLE) => return peer.set_supply(Supply::Hole),
-            Some(ErrorCode::KafkaStorageError) => return peer.set_supply(Supply::Hidden),
-            Some(_) => return peer.set_supply(Supply::Blocked),
+            Continuity::Broken | Continuity::Intact => {}
         }
         let committed = self.progress.committed.max(part.high_watermark);
         let (len, is_misplaced) = placed_prefix(part, from, source.end, committed, fx);
@@ -248,10 +250,8 @@ impl Comparison {
         }
         partition.request_promise(end);
         // The response may have had no space left for this partition.
-        let is_empty = fetched
-            .into_iter()
-            .flatten()
-            .all(|it| it.records.is_empty());
+        let mut parts = fetched.into_iter().flatten();
+        let is_empty = parts.all(|it| it.records.is_empty());
         if is_misplaced {
             source.end = end;
         } else if appended.is_err() || is_empty {
@@ -262,6 +262,25 @@ impl Comparison {
             }
         }
     }
+}
+
+/// The meaning of a response with this error, or else with a diverging epoch.
+fn supply_after(error: Option<ErrorCode>) -> Supply {
+    match error {
+        None | Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
+            Supply::Diverged
+        }
+        Some(FETCH_AT_HOLE) => Supply::Hole,
+        Some(ErrorCode::KafkaStorageError) => Supply::Hidden,
+        Some(_) => Supply::Blocked,
+    }
+}
+
+/// Whether a candidate that ends at `end` gives way to this log unless it can copy its records.
+/// Otherwise it would lead without them, which is worse than a missed tombstone.
+fn outranks(source: &PeerLog, end: Offset, partition: &Partition) -> bool {
+    let is_voided = source.epoch < partition.metadata.unclean_epoch;
+    end < source.high_watermark && !is_voided && !partition.settings.allows_unclean_elections
 }
 
 /// The size of the batches to append, and whether the next one has a doubtful base offset.

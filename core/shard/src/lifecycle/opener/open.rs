@@ -245,6 +245,9 @@ impl Opener {
             log.set_aside_in(name);
         }
         log.check_against(partition.stored_inventory(dirs));
+        if partition.inventory_entry(dirs).is_none() {
+            log.distrust_erased_offset();
+        }
         if let Some(peers) = partition.peers(dirs) {
             log.rely_on(peers);
         }

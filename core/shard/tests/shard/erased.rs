@@ -1,0 +1,184 @@
+//! A replica continues its log only if it cannot have missed a tombstone or a transaction marker.
+
+use ottla_machine::Offset;
+use ottla_metadata::Partition as Metadata;
+use ottla_shard::Read;
+use ottla_shard::limits::REPLICATION_BACKOFF_MS;
+
+use crate::comparisons::{ends_at, show_open_log};
+use crate::inventory::{end, start};
+use crate::replication::{give, led, replicating};
+use crate::world::{Setting, World};
+
+const RETENTION_MS: i64 = 60_000;
+/// The erased offset of a leader that runs Kafka.
+const UNREPORTED: Option<i64> = None;
+
+/// An empty follower of node 2, outside the ISR of a compacted topic.
+fn new_replica() -> World {
+    let mut world = World::new(Setting::clean(1));
+    world.cluster.topic_on("t", 1, 1, &[1, 2], &[1, 2]);
+    world.cluster.broker(2, "rack");
+    world.cluster.elect(1, 0, 2);
+    world.cluster.isr(1, 0, &[2]);
+    world.cluster.config("t", "cleanup.policy", "compact");
+    let retention = RETENTION_MS.to_string();
+    world.cluster.config("t", "delete.retention.ms", &retention);
+    let mut world = world.up();
+    world.run();
+    world
+}
+
+/// Responds to the fetch with the record at `from`.
+fn supply(world: &mut World, from: i64, erased: Option<i64>, high_watermark: i64) {
+    give(world, from, |it| {
+        it.records = led(from, 1, &["value"]);
+        it.erased_offset = erased.map(Offset);
+        it.high_watermark = Offset(high_watermark);
+    });
+}
+
+/// Supplies the first record to an empty replica, which stores the erased offset before it.
+fn start_copy(world: &mut World, erased: Option<i64>, high_watermark: i64) {
+    supply(world, 0, erased, high_watermark);
+    let inherited = erased.unwrap_or(high_watermark);
+    assert_eq!(erased_files(world), [inherited]);
+    world.pass(REPLICATION_BACKOFF_MS);
+    supply(world, 0, erased, high_watermark);
+}
+
+/// A follower that had caught up with one record.
+fn absent_replica(erased: Option<i64>) -> World {
+    let mut world = new_replica();
+    supply(&mut world, 0, erased, 0);
+    world
+}
+
+fn erased_files(world: &World) -> Vec<i64> {
+    let names = world.disk.names("t-0").into_iter();
+    Vec::from_iter(names.filter_map(|it| it.strip_suffix(".erased")?.parse().ok()))
+}
+
+fn is_lost(world: &World) -> bool {
+    let is_reported = world.placed.last().map(|it| it.1) == Some(Metadata::LOST);
+    assert_eq!(world.replica().damaged, is_reported);
+    is_reported
+}
+
+/// Starts the leader's next epoch, and ends the fetch of the previous one.
+fn reelect(world: &mut World, from: i64) {
+    world.cluster.elect(1, 0, 2);
+    world.follow();
+    world.run();
+    give(world, from, |_| {});
+}
+
+#[test]
+fn follower_that_has_reached_the_erased_offset_continues() {
+    let mut world = absent_replica(Some(0));
+    world.pass(10 * RETENTION_MS);
+    supply(&mut world, 1, Some(1), 9);
+    supply(&mut world, 2, Some(2), 9);
+    assert!(!is_lost(&world));
+    assert_eq!(erased_files(&world), [0; 0]);
+}
+
+#[test]
+fn follower_below_the_erased_offset_is_replaced_and_inherits_it() {
+    let mut world = absent_replica(Some(0));
+    supply(&mut world, 1, Some(2), 9);
+    assert!(is_lost(&world));
+    world.cluster.lose(1, 0);
+    world.follow();
+    world.run();
+    show_open_log(&mut world);
+    let names = world.disk.names("");
+    assert!(names.iter().any(|it| it.ends_with("-stray")), "{names:?}");
+    start_copy(&mut world, Some(2), 9);
+    supply(&mut world, 1, Some(2), 9);
+    reelect(&mut world, 2);
+    supply(&mut world, 2, Some(2), 9);
+    assert!(!world.replica().damaged);
+    let read = world.answer_read(replicating_as_leader(&world, 0));
+    assert_eq!(read.map(|it| it.erased_offset), Ok(Some(Offset(2))));
+}
+
+/// A fetch by the elected replica, which a follower serves.
+fn replicating_as_leader(world: &World, from: i64) -> Read {
+    Read {
+        current_leader_epoch: world.rounds[0].wanted[0].leader_epoch,
+        ..replicating(2, from)
+    }
+}
+
+#[test]
+fn slow_copy_finishes() {
+    for erased in [Some(5), UNREPORTED] {
+        let mut world = new_replica();
+        start_copy(&mut world, erased, 5);
+        for from in 1..7 {
+            world.pass(2 * RETENTION_MS);
+            supply(&mut world, from, erased, 6);
+        }
+        assert!(!is_lost(&world));
+    }
+}
+
+#[test]
+fn copy_starts_again_if_the_erased_offset_rises() {
+    let mut world = new_replica();
+    start_copy(&mut world, Some(5), 9);
+    supply(&mut world, 1, Some(6), 9);
+    assert!(is_lost(&world));
+}
+
+#[test]
+fn copy_starts_again_under_another_leader() {
+    for erased in [Some(5), UNREPORTED] {
+        let mut world = new_replica();
+        start_copy(&mut world, erased, 9);
+        reelect(&mut world, 1);
+        supply(&mut world, 1, erased, 9);
+        assert!(is_lost(&world));
+    }
+}
+
+#[test]
+fn copy_continues_under_a_leader_that_has_all_later_tombstones() {
+    let mut world = new_replica();
+    start_copy(&mut world, Some(5), 9);
+    reelect(&mut world, 1);
+    supply(&mut world, 1, Some(0), 9);
+    assert!(!is_lost(&world));
+    assert_eq!(erased_files(&world), [1]);
+}
+
+#[test]
+fn follower_of_kafka_is_replaced_after_an_absence_of_the_retention_time() {
+    for (absence_ms, high_watermark, is_replaced) in [
+        (RETENTION_MS - 1_000, 9, false),
+        (RETENTION_MS, 1, false),
+        (RETENTION_MS, 9, true),
+    ] {
+        let mut world = absent_replica(UNREPORTED);
+        world.pass(absence_ms);
+        supply(&mut world, 1, UNREPORTED, high_watermark);
+        assert_eq!(is_lost(&world), is_replaced, "{absence_ms} ms");
+    }
+}
+
+#[test]
+fn elected_replica_does_not_complete_its_log_past_a_removed_tombstone() {
+    for (erased, gives_way) in [(1, false), (2, true)] {
+        let (disk, mut cluster) = end(absent_replica(Some(0)), true);
+        cluster.isr(1, 0, &[1, 2]);
+        cluster.elect(1, 0, 1);
+        let mut world = start(disk, cluster, true);
+        give(&mut world, 0, |it| {
+            ends_at(2)(it);
+            it.high_watermark = Offset(2);
+        });
+        supply(&mut world, 1, Some(erased), 2);
+        assert_eq!(is_lost(&world), gives_way);
+    }
+}
