@@ -203,6 +203,29 @@ def test_cutover_finds_a_key_whose_tombstone_expired_before_it_was_copied(pair: 
     assert "half of delete.retention.ms" in output and "offset 0 on the target (the last record of its key) is missing" in output
 
 
+@pytest.mark.parametrize("is_deleted", [True, pytest.param(False, marks=pytest.mark.nightly)])
+def test_mirror_compares_keys_after_tombstones_may_have_expired(pair: Pair, is_deleted: bool) -> None:
+    configs = ["cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0", "delete.retention.ms=0"]
+    pair.old("topic", "create", pair.topic, *(word for it in configs for word in ("-c", it)))
+    pair.old("produce", pair.topic, "-K", "=", stdin="old=1\nkept=2\n")
+    copy(pair, "-c", "delete.retention.ms=86400000")
+    key = "old" if is_deleted else "other"
+    pair.old("produce", pair.topic, "-k", key, "--tombstone")
+
+    def is_removed() -> bool:
+        pair.old("produce", pair.topic, "-k", "roll", "-v", "")
+        return all(it.key != key.encode() for it in stored(pair.source, pair.topic)[0])
+
+    eventually(is_removed, "the removal of the tombstone")
+    pair.old("topic", "alter", pair.topic, "-c", "delete.retention.ms=86400000", "--yes")
+    # The second run shows that the doubt is saved.
+    for _ in range(2 if is_deleted else 0):
+        output = pair.old.error(*pair.command)
+        assert "compacted orders-0 before its tombstones were copied" in output and "lag 0." not in output
+    copy(pair, *(["--skip-lost"] if is_deleted else []))
+    assert "Comparing orders-0" in list(pair.logs.values())[-1].read_text()
+
+
 @pytest.mark.nightly
 def test_verify_leaves_out_a_compacted_partition_that_lags(pair: Pair) -> None:
     pair.old("topic", "create", pair.topic, "-c", "cleanup.policy=compact")

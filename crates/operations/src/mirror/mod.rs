@@ -6,6 +6,7 @@
 //! so it never needs to know whether a commit succeeded. [`standby`] keeps the offsets instead.
 
 mod ahead;
+mod audit;
 mod catalog;
 mod clusters;
 mod compare;
@@ -22,6 +23,7 @@ mod session;
 pub mod standby;
 mod state;
 mod throttle;
+mod tombstones;
 mod topics;
 mod verify;
 

@@ -9,6 +9,7 @@ use ottla_machine::{CollectBTree, quoted};
 use serde::Serialize;
 
 use super::ahead::{Ahead, verify_ahead};
+use super::audit::Audit;
 use super::clusters::{Offsets, Side};
 use super::failure::{Failure, Result, Scope};
 use super::groups::{self, GroupReport, GroupStatus, Refined, SourceGroups};
@@ -275,8 +276,10 @@ impl Mirror {
         if cuts_over {
             return cut_over(session, memory, observer).await;
         }
+        let mut audit = Audit::default();
         loop {
             self.0.metrics.values().contact_ms = units::now_ms();
+            audit.advance(session, observer).await?;
             follow_groups(session, memory, observer).await?;
             let refreshed = Instant::now();
             while refreshed.elapsed() < REFRESH_INTERVAL {

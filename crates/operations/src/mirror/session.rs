@@ -24,6 +24,7 @@ use super::resume::{Writers, inspect, is_replaced};
 use super::schema_copy::SchemaCopy;
 use super::state::{Copied, Entry, Handover, Key, Owner, Stamp, State};
 use super::throttle::Throttle;
+use super::tombstones::Checked;
 use super::topics::{self, Action, TopicPlan};
 
 /// A transaction ends after this many bytes, or this long after it began to collect records.
@@ -165,6 +166,12 @@ impl<'a> Session<'a> {
             .filter(|id| !self.topics[&*id.topic].is_in_use)
     }
 
+    /// Those of them that are compacted, in order.
+    pub(super) fn compacted_partitions(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.unused_partitions()
+            .filter(|id| self.topics[&*id.topic].is_compacted)
+    }
+
     /// The number of partitions that have no leader, or a record that the target rejects.
     pub(super) fn stopped_partitions(&self) -> usize {
         let all = self.topics.values().map(|it| it.partitions).sum::<usize>();
@@ -227,7 +234,15 @@ impl<'a> Session<'a> {
         found.retain(|id, _| !self.held.contains(id));
         let mut changed = BTreeSet::new();
         for (id, (mut copied, expected)) in found.clone() {
-            copied.topic_ids = self.topics[&*id.topic].topic_ids.clone();
+            let plan = &self.topics[&*id.topic];
+            copied.topic_ids = plan.topic_ids.clone();
+            if plan.is_compacted && copied.last.is_none() {
+                // The target has no key that a missed tombstone could delete.
+                copied.checked = Some(Checked {
+                    time_ms: crate::units::now_ms(),
+                    tombstone_ms: plan.tombstone_ms,
+                });
+            }
             if self.state.partitions.insert(id.clone(), copied.clone()) != Some(copied) {
                 changed.insert(id.clone());
                 self.expected.remove(&id);
@@ -290,7 +305,8 @@ impl<'a> Session<'a> {
         self.setup.write(&self.producer, entries).await
     }
 
-    fn entries(&mut self, changed: BTreeSet<TopicPartition>) -> Vec<Entry> {
+    /// The records that save the progress of these partitions.
+    pub(super) fn entries(&mut self, changed: BTreeSet<TopicPartition>) -> Vec<Entry> {
         let share = TOTAL_RUNS / self.state.partitions.len().max(1);
         let (limit, mut entries) = (share.clamp(PARTITION_RUNS.0, PARTITION_RUNS.1), Vec::new());
         for id in changed {
@@ -339,7 +355,41 @@ impl<'a> Session<'a> {
                 "The target may now have their only copy. Save them before you copy the topic again.",
             )),
             Some(error) => Err(Failure::of(source.role, &error)),
-            None => Ok([records, bytes, self.lag + self.held_lag]),
+            None => Ok([records, bytes, self.lag + self.held_lag + self.doubts()]),
+        }
+    }
+
+    /// The number of partitions in doubt. Each may lack a tombstone, and so counts toward the lag.
+    fn doubts(&self) -> u64 {
+        let is_in_doubt = |id: &&TopicPartition| self.state.partitions[*id].checked.is_none();
+        self.compacted_partitions().filter(is_in_doubt).count() as u64
+    }
+
+    /// Puts the overdue partitions in doubt that skip an offset on the way to their positions.
+    fn doubt_gaps(&mut self, batch: &Batch, positions: &Offsets) {
+        let mut fetched = BTreeMap::<TopicPartition, i64>::new();
+        let now_ms = crate::units::now_ms();
+        for id in positions.keys() {
+            let tombstone_ms = self.topics[&*id.topic].tombstone_ms;
+            let checked = self.state.partitions[id].checked;
+            if checked.is_some_and(|it| it.is_overdue(tombstone_ms, now_ms)) {
+                fetched.insert(id.clone(), 0);
+            }
+        }
+        if fetched.is_empty() {
+            return;
+        }
+        for record in batch {
+            if let Some(count) = fetched.get_mut(record.topic_partition()) {
+                *count += 1;
+            }
+        }
+        for (id, count) in fetched {
+            let copied = self.state.partitions.get_mut(&id);
+            let copied = copied.expect("it is being copied");
+            if copied.next + count < positions[&id] {
+                copied.checked = None;
+            }
         }
     }
 
@@ -379,6 +429,7 @@ impl<'a> Session<'a> {
         if let Some(schemas) = &self.setup.schemas {
             schemas.cover(batch).await?;
         }
+        self.doubt_gaps(batch, &positions);
         let target = &self.setup.target;
         let transaction = target.check(self.producer.begin().await)?;
         let (mut sent, mut bytes) = (BTreeMap::new(), 0);

@@ -3,7 +3,7 @@
 //! | key | value | written |
 //! |---|---|---|
 //! | `owner` | the process that runs the mirror, and the source's id | every few seconds |
-//! | `partition` | topic ids, the next source offset, the last record's stamp, the newest runs, the last cutover | with each change |
+//! | `partition` | topic ids, the next source offset, the last record's stamp, the newest runs, the last cutover and [`Checked`] | with each change |
 //! | `history` | the older runs | after [`HEAD_RUNS`] new ones |
 //! | `group` | the offsets that the mirror has committed for a group | before it commits them |
 //! | `verified` | a [`Checkpoint`] | by a comparison, outside the mirror's transactions |
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::clusters::Side;
 use super::failure::{Failure, Result, Scope};
 use super::offset_map::{OffsetMap, Stored};
+use super::tombstones::Checked;
 
 /// The most runs that each transaction writes again.
 const HEAD_RUNS: usize = 64;
@@ -145,6 +146,8 @@ struct Head {
     runs: Vec<Stored>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cutover: Option<Handover>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    checked: Option<Checked>,
 }
 
 /// The progress of one partition.
@@ -158,6 +161,8 @@ pub(super) struct Copied {
     pub(super) last: Option<Stamp>,
     pub(super) map: OffsetMap,
     pub(super) cutover: Option<Handover>,
+    /// A compacted partition without this is in doubt; see [`super::audit`].
+    pub(super) checked: Option<Checked>,
     /// The number of runs in the `history` record. It never has the last run, which can grow.
     history: usize,
 }
@@ -170,6 +175,7 @@ impl Copied {
             last: None,
             map: OffsetMap::new(source, target),
             cutover: None,
+            checked: None,
             history: 0,
         }
     }
@@ -195,6 +201,7 @@ impl Copied {
             history: self.history,
             runs: self.map.store(self.history),
             cutover: self.cutover,
+            checked: self.checked,
         })));
     }
 }
@@ -299,6 +306,7 @@ impl State {
                         next: head.next,
                         last: head.last,
                         cutover: head.cutover,
+                        checked: head.checked,
                         history: head.history,
                     };
                     state.partitions.insert(id, copied);

@@ -25,6 +25,7 @@ use super::groups::{GroupOffsets, Refined};
 use super::options::{Event, Observer};
 use super::session::Setup;
 use super::state::{Checkpoint, Copied, Entry, Expired, Key, Pair, Stamp, State};
+use super::tombstones::Checked;
 use super::topics::TopicPlan;
 use crate::units::now_ms;
 
@@ -166,9 +167,14 @@ fn doubt(it: &Checkpoint, subject: &Subject, starts: Pair) -> Option<&'static st
     let (topic, ends) = (subject.topic, [subject.copied.next, subject.target_end]);
     let is_kept = |side: usize| (starts[side]..ends[side]).contains(&it.last[side].offset);
     // A tombstone that the source removes before it is copied leaves its key on the target, among
-    // the verified records. The other half of the time allows for clocks that differ.
-    let tombstone_ms = topic.tombstone_ms.min(it.tombstone_ms);
-    let is_old = |time_ms: i64| tombstone_ms / 2 <= now_ms().saturating_sub(time_ms);
+    // the verified records.
+    let is_old = |time_ms: i64| {
+        let checked = Checked {
+            time_ms,
+            tombstone_ms: it.tombstone_ms,
+        };
+        checked.is_overdue(topic.tombstone_ms, now_ms())
+    };
     let is_lost = |expired: Expired| !topic.may_expire(expired.timestamp, now_ms());
     if it.topic_ids != topic.topic_ids || it.compacted_ms.is_some() != topic.is_compacted {
         Some("the topic has changed")

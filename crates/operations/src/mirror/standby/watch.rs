@@ -17,6 +17,7 @@ use super::runner::Runner;
 use super::status::Status;
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::session::Setup;
+use crate::mirror::tombstones::Checked;
 use crate::units::count;
 
 /// An election takes less, and is not worth a warning.
@@ -211,10 +212,12 @@ fn is_overdue(
     status: &Status,
     now_ms: i64,
 ) -> bool {
-    let is_old = |limit: &i64| {
-        status
-            .checked_ms
-            .is_none_or(|it| limit / 2 <= now_ms.saturating_sub(it))
+    let is_old = |&tombstone_ms: &i64| {
+        let checked = status.checked_ms.map(|time_ms| Checked {
+            time_ms,
+            tombstone_ms,
+        });
+        checked.is_none_or(|it| it.is_overdue(tombstone_ms, now_ms))
     };
     tombstone_ms.get(&*id.topic).is_some_and(is_old)
 }
