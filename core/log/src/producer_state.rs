@@ -649,6 +649,13 @@ impl Producers {
         Offset(ends.max().unwrap_or(0))
     }
 
+    /// Takes the state of each producer that `other` knows from there.
+    pub(crate) fn override_with(&mut self, other: Producers) {
+        for (id, producer) in other.by_id {
+            self.restore(id, Some(producer));
+        }
+    }
+
     /// Removes the batches from `first` on from a parsed snapshot, and the producers that have no
     /// others. A replay restores those that the log still has.
     pub(crate) fn retain_below(&mut self, Offset(first): Offset) {

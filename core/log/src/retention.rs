@@ -54,6 +54,9 @@ struct Expired {
     waits: bool,
     /// Whether another segment becomes eligible once it is uploaded.
     awaits_upload: bool,
+    /// The offset after the next segment, if that becomes eligible once the producer state there
+    /// is restored.
+    awaits_producers: Option<Offset>,
     /// The new log start offset, if an eligible segment of a tiered log is not uploaded.
     start: Option<Offset>,
 }
@@ -90,6 +93,7 @@ impl Log {
         let mut expired = self.expired_segments(now, fx);
         self.retention.waits = expired.waits;
         self.tiered.awaits_upload = expired.awaits_upload;
+        self.tiered.awaits_producers = expired.awaits_producers;
         if !expired.bases.is_empty() && self.forgets(expired.end) {
             expired.bases.clear();
             self.retention.waits = true;
@@ -184,6 +188,13 @@ impl Log {
                 }
                 expired.start = self.next_segment_base(Offset(segment.base));
             }
+            // The limits of the whole log do not wait for the store.
+            if let Some(end) = self.incomplete_snapshot_after(segment)
+                && !self.skips_upload(segment, later_bytes, now)
+            {
+                expired.awaits_producers = Some(end);
+                break;
+            }
             let waits = self.waits_for_index(segment, fx) || self.waits_for_snapshot(segment, fx);
             if waits {
                 expired.waits = true;
@@ -238,7 +249,10 @@ impl Log {
 
     /// Whether the producer snapshot at the segment's end is still being written.
     fn waits_for_snapshot(&self, segment: &Segment, fx: &mut impl Emit) -> bool {
-        let waits = self.rewrites.has_snapshot(segment.end.0);
+        // Compaction may have left a gap before the next segment.
+        let next = self.next_segment_base(Offset(segment.base));
+        let is_pending = |end: Offset| self.rewrites.has_snapshot(end.0);
+        let waits = is_pending(segment.end) || next.is_some_and(is_pending);
         sometimes!(fx, "retention waited for a producer snapshot", if waits);
         waits
     }

@@ -6,6 +6,8 @@
 //! Invariants:
 //! - Uploaded first: a segment with records at or above the log start offset is deleted only after
 //!   the owner has confirmed that the store has them. Retention may raise that offset first.
+//! - Complete producers: after recovery has skipped a hole, the producer snapshots lack its batches.
+//!   A segment from there on is deleted only once the snapshot at its end is restored from the store.
 //! - Complete epochs: the leader epochs reach back to the log start offset, so that divergence is
 //!   detected below the local start too.
 
@@ -14,7 +16,11 @@ use std::ops::Range;
 use ottla_machine::{LeaderEpoch, Offset};
 
 use crate::Log;
+use crate::disk::file_names::name;
+use crate::producer_state::Producers;
 use crate::remote::Manifest;
+use crate::rewrites::Purpose;
+use crate::segments::Segment;
 
 /// The relation of a log to its remote records.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,6 +33,10 @@ pub(crate) struct Tiered {
     pub(crate) covered: Option<Offset>,
     /// Whether the last retention check retained a segment only because it is not uploaded.
     pub(crate) awaits_upload: bool,
+    /// The offset whose producer state the last retention check has waited for.
+    pub(crate) awaits_producers: Option<Offset>,
+    /// The producer snapshots up to this offset are restored, as far as retention needs them.
+    restored: Offset,
 }
 
 impl Log {
@@ -85,6 +95,42 @@ impl Log {
     /// Whether local retention waits for [`Log::set_uploaded`].
     pub fn awaits_upload(&self) -> bool {
         self.tiered.awaits_upload
+    }
+
+    /// The offset for which local retention waits for [`Log::restore_producers`].
+    pub fn awaits_producers(&self) -> Option<Offset> {
+        self.tiered.awaits_producers
+    }
+
+    /// The offset after a segment, if only the store has the complete producer state there.
+    pub(crate) fn incomplete_snapshot_after(&self, segment: &Segment) -> Option<Offset> {
+        let skipped = self.doubts.unreplayed?.from;
+        let end = self.next_segment_base(Offset(segment.base))?;
+        let is_offloaded = self.start_offset() < end && segment.end <= self.covered();
+        (skipped < end && is_offloaded && self.tiered.restored < end).then_some(end)
+    }
+
+    /// Rewrites the producer snapshot at `at`, from which the log replays once the earlier segments
+    /// are deleted. `remote` is the state at the end of the remote segment with the record before
+    /// `at`. If that is unknown, the snapshot stays as it is.
+    pub fn restore_producers(&mut self, at: Offset, remote: &[u8]) {
+        if self
+            .tiered
+            .awaits_producers
+            .take_if(|it| *it == at)
+            .is_none()
+        {
+            return; // the log was reopened, or has deleted the segment for another reason
+        }
+        self.tiered.restored = at;
+        if let Some(remote) = Producers::parse(remote) {
+            // The store does not know the producers from before its first upload.
+            let mut producers = self.producers.clone();
+            producers.override_with(remote);
+            producers.retain_below(at);
+            let (purpose, file) = (Purpose::Snapshot(at.0), name(at.0, "snapshot"));
+            self.rewrites.push(purpose, file, producers.to_bytes());
+        }
     }
 
     /// Whether deleting a segment leaves the log start offset unchanged. A topic that no longer

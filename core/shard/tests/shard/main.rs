@@ -44,5 +44,6 @@ mod scale;
 mod share_state;
 mod stalls;
 mod succession;
+mod tiered_holes;
 mod transactions;
 mod unassigned;

@@ -10,8 +10,8 @@ use ottla_log::LogJob;
 use ottla_log::checkpoint::parse_offsets;
 use ottla_log::inventory;
 use ottla_machine::{
-    Dir, DiskOp, DiskOutput, Effect, Effects, Event, Fault, File, Job, LeaderEpoch, Level, Machine,
-    Now, Offset, Op, Output, Parts, Rng, Ticket, Time, WallMs, limits,
+    Bucket, Dir, DiskOp, DiskOutput, Effect, Effects, Event, Fault, File, Job, LeaderEpoch, Level,
+    Machine, Now, Offset, Op, Output, Parts, Rng, StoreOp, Ticket, Time, WallMs, limits,
 };
 use ottla_media::{Covered, Fate, Media, Node};
 use ottla_metadata::METADATA_TOPIC;
@@ -90,6 +90,7 @@ enum Pending {
     Syncing(Op, Node, Covered),
     Ended(Op, Option<File>, Result<DiskOutput, Fault>),
     Job(Op, LogJob),
+    Store(Op, StoreOp),
 }
 
 /// A produced record and its result.
@@ -104,6 +105,8 @@ pub struct Sent {
 pub struct World {
     pub shard: Shard,
     pub disk: Disk,
+    /// The object store.
+    pub bucket: Bucket,
     pub cluster: Cluster,
     pub now: Now,
     pub rng: Rng,
@@ -155,6 +158,7 @@ impl World {
         let mut world = World {
             shard: Shard::new(),
             disk: Disk::over(media),
+            bucket: Bucket::default(),
             cluster,
             now: at(1_000_000),
             rng: Rng::new(seed),
@@ -286,6 +290,7 @@ impl World {
                 }
                 Effect::Disk(op, what) => self.pending.push_back(Pending::Issued(op, what)),
                 Effect::Work(op, job) => self.pending.push_back(Pending::Job(op, job)),
+                Effect::Store(op, what) => self.pending.push_back(Pending::Store(op, what)),
                 // Tests do not check debug messages.
                 Effect::Note(note) if note.level == Level::Debug => {}
                 Effect::Note(note) => self.notes.push((note.level, note.text)),
@@ -415,7 +420,7 @@ impl World {
                     }
                 }
                 Pending::Job(..) if self.holds_jobs => {}
-                Pending::Syncing(..) | Pending::Job(..) => possible.push(at),
+                Pending::Syncing(..) | Pending::Job(..) | Pending::Store(..) => possible.push(at),
             }
         }
         possible
@@ -455,6 +460,10 @@ impl World {
             }
             Pending::Ended(op, _, result) => self.step(Event::Done(op, result.map(Output::Disk))),
             Pending::Job(op, job) => self.step(Event::Done(op, Ok(Output::Product(job.run())))),
+            Pending::Store(op, what) => {
+                let result = self.bucket.apply(what);
+                self.step(Event::Done(op, Ok(Output::Store(result.into()))));
+            }
         }
         true
     }

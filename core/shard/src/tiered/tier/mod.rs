@@ -9,6 +9,7 @@
 //! | leader | claimed | a write of the manifest fails | unclaimed, after a backoff |
 //! | follower | | a reader or local retention needs the manifest | it is read |
 //! | follower | | its leader has deleted the next record locally | the log restarts near the leader's local start |
+//! | any | | local retention would forget the producers of a hole | their state is read from a segment's index |
 //!
 //! Invariants
 //! - Conditional writes: the manifest is only ever written on the condition that it is unchanged.
@@ -93,6 +94,24 @@ impl Visit<'_> {
         self.wake_at = self.wake_at.min(at);
     }
 
+    /// Follows up on local retention while the log has skipped a hole. Its producers may be waiting
+    /// for the deletion, and the next periodic check can be minutes away.
+    fn hasten_retention(&mut self) {
+        if !self.log().has_unreplayed_holes() {
+            return;
+        }
+        if self.log().retention_waits() {
+            self.actions.push(TierAction::Retain);
+        }
+        if self
+            .actions
+            .iter()
+            .any(|it| matches!(it, TierAction::Retain))
+        {
+            self.wake_by(self.now.mono.after_ms(limits::REPLICATION_BACKOFF_MS));
+        }
+    }
+
     /// The time between two periodic visits.
     fn interval_ms(&self) -> i64 {
         let for_uploads = (self.config.max_wait_ms / 4).max(limits::MIN_TIER_INTERVAL_MS);
@@ -136,6 +155,8 @@ enum Purpose {
     Restart(Offset),
     /// An upload from the end of the manifest up to this offset.
     Upload(Offset),
+    /// The log deletes the segments before this offset, and its own state there is incomplete.
+    Restore(Offset),
 }
 
 #[derive(Clone, Debug)]
@@ -260,6 +281,7 @@ impl Tier {
             v.log_mut().cover_holes(manifest);
             v.actions.push(TierAction::Retain);
         }
+        v.hasten_retention();
         if self.term.0.is_some() {
             self.limit_wait_for_manifest(v);
             self.expire(v);
@@ -275,10 +297,18 @@ impl Tier {
             Some(epoch) => self.lead(epoch, v),
             None => {
                 let is_stale = v.log().awaits_upload() && self.refresh_at <= v.now.mono;
-                if is_stale || self.wants_manifest || self.restart_near.is_some() {
+                let is_missing = self.manifest.is_none() && v.log().awaits_producers().is_some();
+                if is_stale || is_missing || self.wants_manifest || self.restart_near.is_some() {
                     self.read_manifest(v);
                 }
             }
+        }
+        if let Some(at) = v.log().awaits_producers()
+            && self.call.is_none()
+            && self.manifest.is_some()
+            && Tier::may_call(v)
+        {
+            self.read_producers(Purpose::Restore(at), v);
         }
     }
 
@@ -429,6 +459,8 @@ impl Tier {
         let last = match purpose {
             Purpose::Restart(at) => manifest.segments.iter().rfind(|it| it.end == at),
             Purpose::Upload(_) => manifest.segments.last(),
+            // Remote segments need not end where the local ones do.
+            Purpose::Restore(at) => manifest.segments.iter().rfind(|it| it.base < at),
         };
         match last.filter(|it| manifest.origin_of(it).is_none()) {
             Some(last) => {
@@ -485,6 +517,16 @@ impl Tier {
         let manifest = self.manifest.as_ref().expect("the manifest was read");
         let end = match purpose {
             Purpose::Upload(target) => return self.start_upload(target, producers, v),
+            Purpose::Restore(at) => {
+                sometimes!(
+                    v.fx,
+                    "a replica restored the producers of a hole from the store"
+                );
+                v.log_mut().restore_producers(at, &producers);
+                v.actions.push(TierAction::Retain);
+                v.hasten_retention();
+                return self.on_progress();
+            }
             Purpose::Restart(end) => end,
         };
         let log = v.log();
