@@ -7,7 +7,7 @@ use ottla_machine::{Emit, Now, Time};
 use ottla_protocol::Uuid;
 
 use super::membership::Transition;
-use super::{MetadataNode, MetadataNodeEvent};
+use super::{MetadataNode, MetadataNodeEvent, Writability};
 
 /// The maximum number of replicas per AssignReplicasToDirs request, whose records form one batch.
 const MAX_ASSIGNMENTS: usize = 1000;
@@ -63,22 +63,25 @@ impl MetadataNode {
             return;
         }
         // This node's own controller could commit the fencing only after the stall.
+        let wants_fencing = self.writability == Writability::WantsFencing;
         let want_fence =
-            (self.wants_fencing || self.is_fenced_and_stuck()) && self.remote_controller.is_some();
+            (wants_fencing || self.is_fenced_and_stuck()) && self.remote_controller.is_some();
         let heartbeat = self
             .membership
             .heartbeat(self.quorum.high_watermark(), want_fence);
         self.call_controller(now, heartbeat, fx);
     }
 
-    /// Records whether the metadata log cannot be written, because its disk is stalled or full.
-    pub(crate) fn set_stuck(&mut self, is_stuck: bool, wants_fencing: bool) {
-        self.is_stuck = is_stuck;
-        self.wants_fencing = wants_fencing;
+    pub(crate) fn writability(&self) -> Writability {
+        self.writability
+    }
+
+    pub(crate) fn set_writability(&mut self, writability: Writability) {
+        self.writability = writability;
     }
 
     pub(crate) fn is_stuck(&self) -> bool {
-        self.is_stuck
+        self.writability != Writability::Writable
     }
 
     /// A quorum leader on a stalled disk commits nothing, so it resigns if there is another voter.
@@ -90,7 +93,7 @@ impl MetadataNode {
 
     /// Whether the controller has fenced this broker, which cannot apply that change.
     pub(crate) fn is_fenced_and_stuck(&self) -> bool {
-        self.is_stuck && self.membership.is_fenced()
+        self.is_stuck() && self.membership.is_fenced()
     }
 
     /// Starts the controlled shutdown.

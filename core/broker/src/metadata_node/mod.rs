@@ -104,6 +104,16 @@ pub(crate) struct MetadataNodeSettings {
     pub(crate) quorum: QuorumSettings,
 }
 
+/// Whether the metadata log can be written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writability {
+    Writable,
+    /// Its disk is stalled or full.
+    Stuck,
+    /// The same, and the broker can give up all of its leaderships.
+    WantsFencing,
+}
+
 /// Quorum, controller and membership.
 #[derive(Clone)]
 pub(crate) struct MetadataNode {
@@ -115,9 +125,7 @@ pub(crate) struct MetadataNode {
     /// Whether the metadata has changed since the last image was published.
     stale: bool,
     membership: Membership,
-    /// Whether the metadata log cannot be written, because its disk is stalled or full.
-    is_stuck: bool,
-    wants_fencing: bool,
+    writability: Writability,
     /// For each kind of [`Handover`], the generation of the controller that has one in flight or
     /// does not support it.
     handover_blocked: [Option<u32>; 2],
@@ -192,8 +200,7 @@ impl MetadataNode {
         let incarnation = Uuid::from_random(rng.next_16());
         MetadataNode {
             membership: Membership::new(meta.node_id, incarnation, !settings.listeners.is_empty()),
-            is_stuck: false,
-            wants_fencing: false,
+            writability: Writability::Writable,
             handover_blocked: [None; 2],
             join_deferred: false,
             serving_deferred: false,

@@ -12,13 +12,14 @@
 use ottla_machine::{Effects, Now, Time};
 
 use super::NodeState;
-use crate::metadata_node::Handover;
+use crate::metadata_node::{Handover, Writability};
 use crate::{Broker, limits};
 
 impl Broker {
     /// Whether the node cannot apply metadata, and can give up all of its leaderships.
     pub fn wants_fencing(&self) -> bool {
-        self.wants_fencing
+        let node = self.metadata_node.as_ref();
+        node.is_some_and(|it| it.writability() == Writability::WantsFencing)
     }
 
     fn has_bad_disk(&self) -> bool {
@@ -42,12 +43,16 @@ impl Broker {
         let mut unreachable = self.peers_mut().unreachable_leaders(now.mono);
         let is_stuck =
             self.is_metadata_dir_stalled() || self.lease.is_blocked_by_full_disk(now.mono);
-        // The decision lasts as long as its cause, because followers stop fetching from a fenced
-        // broker.
-        let wants_fencing =
-            is_stuck && (self.shard.hand_over_all(now, &mut self.shard_fx) || self.wants_fencing);
-        self.wants_fencing = wants_fencing;
-        self.metadata_node_mut().set_stuck(is_stuck, wants_fencing);
+        let writability = if !is_stuck {
+            Writability::Writable
+        } else if self.shard.hand_over_all(now, &mut self.shard_fx) || self.wants_fencing() {
+            // The decision lasts as long as its cause, because followers stop fetching from a
+            // fenced broker.
+            Writability::WantsFencing
+        } else {
+            Writability::Stuck
+        };
+        self.metadata_node_mut().set_writability(writability);
         // On a full disk, the quorum's leader resigns when an append fails.
         if self.is_metadata_dir_stalled() {
             self.metadata_node_mut().resign_for_stall(now, fx);

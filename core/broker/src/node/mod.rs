@@ -74,7 +74,10 @@ enum NodeState {
     Draining(Time),
     Leaving(Time),
     ClosingShard,
-    Closing,
+    /// `clean` is whether the shard has stopped cleanly.
+    Closing {
+        clean: bool,
+    },
     Closed,
     /// The number of log directories that have their marker, and the write of the next one.
     Marking(usize, Rewrite),
@@ -101,7 +104,6 @@ pub struct Broker {
     /// The address of the latest active controller, if that is another node.
     last_controller: Option<Endpoint>,
     stalls: StallDetector,
-    wants_fencing: bool,
     /// The next check for roles to give up, while a disk or a link is in trouble.
     handover_check_at: Time,
     lease: Lease,
@@ -115,7 +117,6 @@ pub struct Broker {
     /// Whether the owner keeps the broker from serving clients.
     is_held: bool,
     metadata_node_serves: bool,
-    shard_clean: bool,
     names: Names,
     durable_epoch: DurableEpoch,
     last_run: LastRunWriter,
@@ -142,7 +143,6 @@ impl Default for Broker {
             silences: Silences::default(),
             last_controller: None,
             stalls: StallDetector::default(),
-            wants_fencing: false,
             handover_check_at: Time::ZERO,
             lease: Lease::default(),
             client_gate: ClientGate::Open,
@@ -152,7 +152,6 @@ impl Default for Broker {
             shard_started: false,
             is_held: false,
             metadata_node_serves: false,
-            shard_clean: false,
             names: Names::new(BROKER_FILES),
             durable_epoch: DurableEpoch::default(),
             last_run: LastRunWriter::default(),
@@ -290,8 +289,7 @@ impl Broker {
             Some(ShardReply::Alter(wish)) => self.metadata_node_mut().alter(now, wish, fx),
             Some(ShardReply::Offline(dir, why)) => self.on_dir_failed(now, dir, why, fx),
             Some(ShardReply::Stopped { clean }) => {
-                self.shard_clean = clean;
-                self.state = NodeState::Closing;
+                self.state = NodeState::Closing { clean };
                 self.metadata_node_mut().close(now, fx);
             }
             Some(

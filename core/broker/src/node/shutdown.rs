@@ -137,10 +137,8 @@ impl Broker {
     pub(super) fn on_closed(&mut self, fx: &mut Effects<Broker>) {
         let epoch = self.metadata_node_mut().broker_epoch();
         let is_broker = !self.front_mut().context.config.listeners.is_empty();
-        if !matches!(self.state, NodeState::Closing)
-            || !self.shard_clean
-            || (epoch < 0 && is_broker)
-        {
+        let is_clean = matches!(self.state, NodeState::Closing { clean: true });
+        if !is_clean || (epoch < 0 && is_broker) {
             sometimes!(fx, "a stop was not clean");
             return self.end(StopReason::Requested { clean: false }, fx);
         }

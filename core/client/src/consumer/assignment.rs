@@ -65,6 +65,15 @@ impl Predecessor {
     }
 }
 
+/// Whether fetches leave a partition out, so that its backlog does not fill the buffer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Withholding {
+    None,
+    Active,
+    /// It may be fetched again, and has not been yet.
+    Ended,
+}
+
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) id: TopicPartition,
@@ -102,10 +111,7 @@ pub(super) struct Partition {
     pub(super) has_error: bool,
     /// Whether it has not been fetched since its position changed or it was resumed.
     pub(super) is_new: bool,
-    /// Whether fetches leave it out, so that its backlog does not fill the buffer.
-    pub(super) is_withheld: bool,
-    /// Whether it has not been fetched since it was withheld.
-    pub(super) was_withheld: bool,
+    pub(super) withholding: Withholding,
     /// The follower to fetch from, and until when (KIP-392).
     pub(super) replica: Option<(i32, Time)>,
     /// Since when the position has had a newer leader epoch than the metadata.
@@ -115,13 +121,14 @@ pub(super) struct Partition {
 
 impl Partition {
     pub(super) fn is_fetchable(&self) -> bool {
-        let is_stopped = self.is_paused || self.is_revoked || self.has_error || self.is_withheld;
+        let is_withheld = self.withholding == Withholding::Active;
+        let is_stopped = self.is_paused || self.is_revoked || self.has_error || is_withheld;
         self.start.is_none() && !is_stopped
     }
 
     /// Whether every turn has to visit it, even if it does not change.
     pub(super) fn is_waiting(&self) -> bool {
-        self.start.is_some() || self.is_revoked || self.was_withheld
+        self.start.is_some() || self.is_revoked || self.withholding != Withholding::None
     }
 
     /// Whether the position has moved since the assignment, and is not committed.
@@ -305,8 +312,7 @@ impl Assignment {
             release_after: None,
             has_error: false,
             is_new: false,
-            is_withheld: false,
-            was_withheld: false,
+            withholding: Withholding::None,
             replica: None,
             ahead_since: None,
             backoff: Backoff::default(),

@@ -21,7 +21,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
-use super::assignment::{Assignment, Partition};
+use super::assignment::{Assignment, Partition, Withholding};
 use super::decode::{Decode, Decoded, FetchedPartition};
 use super::positions::{fail, is_added};
 use super::wanted::{Wanted, WantedSet};
@@ -324,7 +324,9 @@ impl Session {
             if let Some(member) = member {
                 let it = assignment.partitions.unmarked_mut(member.slot);
                 it.is_new = false;
-                it.was_withheld = false;
+                if it.withholding == Withholding::Ended {
+                    it.withholding = Withholding::None;
+                }
                 let new = wanted(it, member.leader_epoch);
                 match cached.insert(new.clone()) {
                     Some(old) if old.topic_id != new.topic_id => self.epoch = 0,

@@ -57,6 +57,15 @@ enum Lookup {
     Predecessor,
 }
 
+/// Whether the coordinator has no further partitions in store for this epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Completion {
+    Unknown,
+    /// It is unknown, and the application waits for it.
+    Awaited,
+    Complete,
+}
+
 #[derive(Debug)]
 pub(super) struct Modern {
     pub(super) group: Membership,
@@ -71,10 +80,7 @@ pub(super) struct Modern {
     lookup: Option<(u64, Lookup)>,
     /// Limits the lookups to one per heartbeat.
     may_look_up: bool,
-    /// Whether the application waits for `is_complete`.
-    is_awaited: bool,
-    /// Whether the coordinator has no further partitions in store for this epoch.
-    is_complete: bool,
+    completion: Completion,
     has_joined: bool,
     /// The reason to continue with the classic protocol.
     pub(super) fallback: Option<Error>,
@@ -90,8 +96,7 @@ impl Modern {
             lacks_topics: false,
             lookup: None,
             may_look_up: false,
-            is_awaited: false,
-            is_complete: false,
+            completion: Completion::Unknown,
             has_joined: false,
             fallback: None,
         }
@@ -105,8 +110,11 @@ impl Modern {
     /// those that another member has yet to release, so the first call starts lookups and sets
     /// `wants_turn`.
     pub(super) fn is_ready(&mut self, wants_turn: &mut bool) -> bool {
-        *wants_turn |= !self.is_complete && !std::mem::replace(&mut self.is_awaited, true);
-        self.is_complete && self.is_stable()
+        if self.completion == Completion::Unknown {
+            self.completion = Completion::Awaited;
+            *wants_turn = true;
+        }
+        self.completion == Completion::Complete && self.is_stable()
     }
 
     /// Compares the partitions with the coordinator's assignment.
@@ -133,7 +141,10 @@ impl Modern {
     }
 
     fn on_outdated(&mut self) {
-        (self.reconciled, self.is_complete) = (None, false);
+        self.reconciled = None;
+        if self.completion == Completion::Complete {
+            self.completion = Completion::Unknown;
+        }
         self.lookup.take_if(|(_, it)| *it == Lookup::Progress);
     }
 
@@ -207,7 +218,7 @@ impl Modern {
         }
         self.look_up(cx, node);
         self.remove_former_ids(cx, node);
-        let limit_ms = match self.is_awaited {
+        let limit_ms = match self.completion == Completion::Awaited {
             true => config.heartbeat_interval_ms.min(FOLLOW_UP_HEARTBEAT_MS),
             false => config.heartbeat_interval_ms,
         };
@@ -285,7 +296,10 @@ impl Modern {
                 ..MetadataRequest::default()
             };
             self.send_lookup(cx, node, Lookup::Names, request);
-        } else if self.is_awaited && self.is_stable() && !self.heartbeats.is_in_flight() {
+        } else if self.completion == Completion::Awaited
+            && self.is_stable()
+            && !self.heartbeats.is_in_flight()
+        {
             self.send_lookup(cx, node, Lookup::Progress, self.describe_request());
         }
     }
@@ -353,7 +367,7 @@ impl Modern {
             (Lookup::Progress, Err(error)) if error.is_retriable() => {}
             // A member that may not describe its group has to go by its heartbeats.
             (Lookup::Progress, _) => {
-                (self.is_complete, self.is_awaited) = (true, false);
+                self.completion = Completion::Complete;
                 cx.notify();
             }
             _ => {}

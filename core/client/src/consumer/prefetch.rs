@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use ottla_machine::{CollectBTree, Time};
 
-use super::assignment::{Assignment, Backlog, Partition};
+use super::assignment::{Assignment, Backlog, Partition, Withholding};
 use super::scheduler::Scheduler;
 use crate::context::Context;
 use crate::limits::{EVICTION_DELAY_MS, MAX_PREFETCHED_CHUNKS};
@@ -72,12 +72,16 @@ impl Prefetch {
         // An eviction marks its partition, and a partition stays marked while it is withheld.
         assignment.partitions.for_each_marked(|slot, it| {
             let backlog = backlogs.get(&slot);
-            it.is_withheld = scheduler.is_active() && backlog.is_some_and(has_enough)
+            let is_withheld = scheduler.is_active() && backlog.is_some_and(has_enough)
                 || self.evicted.contains(&it.lease);
-            it.was_withheld |= it.is_withheld;
+            it.withholding = match it.withholding {
+                _ if is_withheld => Withholding::Active,
+                Withholding::None => Withholding::None,
+                Withholding::Active | Withholding::Ended => Withholding::Ended,
+            };
             // The broker may be holding a fetch for the other partitions.
-            it.is_new |= it.was_withheld && !it.is_withheld && backlog.is_none();
-            self.is_withholding |= it.was_withheld;
+            it.is_new |= it.withholding == Withholding::Ended && backlog.is_none();
+            self.is_withholding |= it.withholding != Withholding::None;
         });
     }
 

@@ -61,7 +61,9 @@ impl ShardShutdown {
             dirs.request_checkpoint();
             return None;
         }
-        let has_failed = dirs.iter().any(|dir| dir.offline || dir.final_save_failed);
+        let has_failed = dirs
+            .iter()
+            .any(|dir| dir.offline || dir.has_failed_final_save());
         dirs.iter()
             .all(LogDir::is_saved)
             .then_some(!self.unclean && !has_failed)

@@ -59,6 +59,14 @@ enum ReadStage {
     SyncingRemoval,
 }
 
+/// The save of a directory's checkpoints at shutdown. An earlier one may fail without harm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FinalSave {
+    NotStarted,
+    Started,
+    Failed,
+}
+
 /// One log directory.
 #[derive(Clone, Debug)]
 pub(crate) struct LogDir {
@@ -74,10 +82,7 @@ pub(crate) struct LogDir {
     pub stalled: bool,
     /// `cordoned.log.dirs`: it gets no new partitions while another directory is available.
     pub cordoned: bool,
-    /// Whether its checkpoints could not be written at shutdown.
-    pub final_save_failed: bool,
-    /// Whether the current save started during shutdown. An earlier one may fail without harm.
-    pub is_final_save: bool,
+    pub final_save: FinalSave,
     /// The scope of the current or last save.
     pub saving: SaveScope,
     /// The save that became due during the current one.
@@ -104,8 +109,7 @@ impl LogDir {
             offline: false,
             stalled: false,
             cordoned: false,
-            final_save_failed: false,
-            is_final_save: false,
+            final_save: FinalSave::NotStarted,
             saving: SaveScope::All,
             next_save: None,
             checkpoints: Checkpoints::default(),
@@ -119,14 +123,18 @@ impl LogDir {
 
     /// Whether its checkpoints have changed, and a save can start.
     pub fn can_save(&self) -> bool {
-        let idle = !self.offline && !self.final_save_failed && !self.checkpoints.is_saving();
+        let idle = !self.offline && !self.has_failed_final_save() && !self.checkpoints.is_saving();
         idle && self.is_read() && self.checkpoints.has_changed()
+    }
+
+    pub fn has_failed_final_save(&self) -> bool {
+        self.final_save == FinalSave::Failed
     }
 
     /// Whether it has nothing left to save.
     pub fn is_saved(&self) -> bool {
         self.offline
-            || self.final_save_failed
+            || self.has_failed_final_save()
             || !(self.checkpoints.is_saving() || self.checkpoints.has_changed())
     }
 

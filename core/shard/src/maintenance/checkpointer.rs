@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use ottla_machine::{DiskOutput, Emit, Fault, Level, Now, Spend, sometimes};
 
 use crate::log_dirs::checkpoints::SaveScope;
-use crate::log_dirs::log_dir::{LogDir, LogDirs};
+use crate::log_dirs::log_dir::{FinalSave, LogDir, LogDirs};
 use crate::partition::{Partition, Partitions};
 use crate::state::metadata_cache::MetadataCache;
 use crate::state::operations::Operations;
@@ -167,7 +167,9 @@ impl Checkpointer {
         let scope = dirs.take_due_save().expect("a save is due");
         for (at, dir) in dirs.iter_mut().enumerate() {
             if dir.can_save() && dir.checkpoints.save(scope, (at, dir.dir), operations, fx) {
-                dir.is_final_save = stopping;
+                if stopping {
+                    dir.final_save = FinalSave::Started;
+                }
                 dir.saving = scope;
             } else if dir.checkpoints.is_saving() {
                 dir.next_save = dir.next_save.max(Some(scope));
@@ -258,7 +260,9 @@ impl Checkpointer {
 
 fn on_save_failed(dir: &mut LogDir, fault: Fault, fx: &mut ShardEffects) {
     sometimes!(fx, "the checkpoints could not be written");
-    dir.final_save_failed = dir.is_final_save;
+    if dir.final_save == FinalSave::Started {
+        dir.final_save = FinalSave::Failed;
+    }
     let text = format!(
         "cannot write the offset checkpoints in log directory {}: {fault}. The write will be \
          retried; until then, recovery after a crash takes longer",
