@@ -27,6 +27,7 @@
 //! - Immediate delivery: after a step or a settle, no message between the front and the shard is
 //!   undelivered, in either direction.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 #![deny(clippy::self_named_module_files)]
 
 mod api;

@@ -22,6 +22,7 @@
 //! - Login first: with credentials, calls are sent only within a session, and never together with
 //!   a SASL request. A re-authentication keeps their order and pauses their timeouts.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod call;
 mod channel;

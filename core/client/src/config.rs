@@ -121,6 +121,7 @@ pub(crate) struct ProducerConfig {
 }
 
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct ConsumerConfig {
     pub(crate) group: Option<Arc<str>>,
     pub(crate) instance_id: Option<String>,

@@ -16,6 +16,7 @@
 //! - Seen records: a share consumer accepts or rejects only records that it has returned.
 //! - Bounded memory: unacknowledged and prefetched records each have a budget in bytes.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 pub mod admin;
 mod backoff;

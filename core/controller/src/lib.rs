@@ -30,6 +30,7 @@
 //!   the broker. A request with another epoch is stale.
 //! - Unique producer ids: no producer id is leased twice.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod allocate_producer_ids;
 mod alter_configs;

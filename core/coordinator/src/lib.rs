@@ -6,6 +6,7 @@
 //! Each request carries a ticket and gets a response. Decisions are written as records in Kafka's
 //! format. This crate does not access the log: the shard reads and writes it.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod group;
 pub mod share;

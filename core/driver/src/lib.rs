@@ -16,6 +16,7 @@
 //!   `Closed`.
 //! - Canceled calls: the result of a call that was canceled with its connection is ignored.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod call;
 mod descriptors;

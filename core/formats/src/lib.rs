@@ -4,6 +4,7 @@
 //!
 //! Functions have no side effects, and never trust their input.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 pub mod codec;
 pub mod dead_letters;

@@ -25,6 +25,7 @@
 //! - Segments are complete: after a process crash, they need no replay.
 //! - Only the tail: after a power loss, only the last segment of a log can need a replay.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod check;
 mod comparison;

@@ -38,6 +38,10 @@ impl WriteHead {
 
 /// One segment file.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "two list memberships, its coverage and its roll change independently"
+)]
 pub(crate) struct Segment {
     /// `directory/file`.
     path: Box<str>,

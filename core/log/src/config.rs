@@ -4,6 +4,10 @@ use ottla_record::Compression;
 
 /// The log configuration of a topic, shared by all of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "settings of the topic, and options of the log's owner"
+)]
 pub struct LogConfig {
     /// `segment.bytes`: the log rolls before a segment exceeds this size.
     pub segment_bytes: u64,

@@ -39,6 +39,7 @@
 //! - Durable names: no write is issued until the directory and `partition.metadata` are durable.
 //!   Data does not count as flushed until its file's directory entry is durable.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod append;
 mod chain;

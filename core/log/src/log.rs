@@ -32,6 +32,10 @@ use crate::{Dirty, LogConfig, LogEvent, LogPhase, Place, Start};
 
 /// One partition's log.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "requests of the owner and facts that outlast a phase; `LogPhase` is the state"
+)]
 pub struct Log {
     pub(crate) config: Arc<LogConfig>,
     pub(crate) phase: LogPhase,

@@ -9,6 +9,7 @@
 //! No crate under `core/`, including this one, uses a clock, socket, file, thread or source of
 //! entropy.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod collect;
 mod disk;

@@ -35,6 +35,7 @@
 //! - Capacity: the used space never exceeds the capacity.
 //! - Atomic rename: a rename survives a power failure completely or not at all.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod chunks;
 mod content;

@@ -4,6 +4,7 @@
 //! cheap to clone. A [`Delta`] is the difference between two images. [`config`] defines Kafka's
 //! configs, [`acl`] decides accesses, and [`quota`] finds the quotas of clients.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 pub mod acl;
 pub mod config;

@@ -11,6 +11,7 @@
 //!   [`wire::Reader`].
 //! - Round trip: decoding the output of `encode` with the same version returns the original value.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod api_key;
 mod coordinator_record;

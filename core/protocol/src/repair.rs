@@ -51,6 +51,10 @@ impl CorruptionState {
 
 /// The state of a replica's repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "it mirrors the fields of a response"
+)]
 pub struct RepairStatus {
     /// Its attempts to fill the holes have failed. It keeps trying.
     pub has_failed: bool,

@@ -48,6 +48,7 @@
 //!   (`snapshot_writer`).
 //! - No gap: the log starts at or below the end of a durable, intact snapshot (`snapshot_writer`).
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod check;
 mod committed;

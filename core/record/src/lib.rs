@@ -38,6 +38,7 @@
 //! - Increasing offsets: a built batch has increasing offset deltas, and none exceeds its last
 //!   offset delta.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod batch;
 mod builder;

@@ -6,6 +6,7 @@
 //! state of one leader epoch: ISR, promises and high watermark. [`integrity`] holds a replica's
 //! trust and holes, and [`succession`] decides the steps of an elected replica before it leads.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod followers;
 pub mod integrity;

@@ -7,6 +7,7 @@
 //! The runtime deals only in offsets. The [`Replicated`](ottla_machine::Replicated) implementation
 //! defines what a record means, and the [`Tail`] implementation defines where it is written.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 pub mod limits;
 mod parking;

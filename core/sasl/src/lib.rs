@@ -9,6 +9,7 @@
 //! - One attempt: an exchange that has ended rejects every further message.
 //! - Bounded input: every parser enforces the [`limits`].
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod client;
 mod credentials;

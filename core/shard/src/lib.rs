@@ -48,6 +48,7 @@
 //! - A directory is never removed unless its topic was deleted, or other replicas have replaced it.
 //! - A reader gets only batches from the tail cache, or the very bytes that were verified for it.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 #![deny(clippy::self_named_module_files)]
 
 mod coordinator_host;

@@ -109,6 +109,10 @@ pub struct Delivered {
 
 /// A shard's startup parameters.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent settings and findings of the boot"
+)]
 pub struct Start {
     /// This node.
     pub node: NodeId,

@@ -33,6 +33,7 @@
 //! - Single write: at most one write is in flight.
 //! - No work per record: an operation's cost depends on the number of ranges.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 pub mod limits;
 mod messages;

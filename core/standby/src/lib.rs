@@ -17,6 +17,7 @@
 //!   had deleted it before the copy started.
 //! - Bounded memory: at most [`limits::BUFFERED_BYTES`] and one fetch per broker wait for the target.
 #![forbid(unsafe_code)]
+#![deny(clippy::struct_excessive_bools)]
 
 mod call;
 mod chunk;

@@ -57,6 +57,10 @@ struct Sent {
 }
 
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent findings about the source and the target; `Stage` is the state"
+)]
 pub(crate) struct Partition {
     pub topic: Arc<Topic>,
     pub index: i32,

@@ -19,6 +19,10 @@ use crate::request::waiter::Waiter;
 
 /// A fetch in progress.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the kind of the fetch, and independent findings of its round"
+)]
 pub(super) struct FetchProgress {
     pub(super) fetch: Fetch,
     /// Whether the response lists every partition instead of only the changed ones.

@@ -116,6 +116,10 @@ pub(crate) enum Writability {
 
 /// Quorum, controller and membership.
 #[derive(Clone)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each marks separate pending work, or a warning that was logged"
+)]
 pub(crate) struct MetadataNode {
     settings: MetadataNodeSettings,
     quorum: Quorum,

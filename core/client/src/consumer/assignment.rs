@@ -75,6 +75,10 @@ pub(super) enum Withholding {
 }
 
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the application, the group and the fetcher set these independently"
+)]
 pub(super) struct Partition {
     pub(super) id: TopicPartition,
     /// The topic to which all its offsets belong. It is zero until the metadata has the topic.

@@ -80,6 +80,10 @@ pub enum Polled<T> {
 
 /// Reads records, from the partitions that its group or the application assigns.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "a setting, and signals between calls and turns that are cleared separately"
+)]
 pub struct Consumer {
     assignment: Assignment,
     positions: Positions,

@@ -65,6 +65,10 @@ pub(super) struct Transactions {
 
 /// The current transaction, or the last one.
 #[derive(Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts of the application and the coordinator; `Phase` is the state"
+)]
 struct Transaction {
     /// Whether the application has begun it and not yet committed or aborted it.
     is_held: bool,

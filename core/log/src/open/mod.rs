@@ -128,6 +128,10 @@ impl Log {
 
 /// A log that is being opened, and the progress so far.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "options of the owner, and independent findings of the scan"
+)]
 pub(crate) struct Opening {
     pub(crate) log: Log,
     pub(crate) start: Start,

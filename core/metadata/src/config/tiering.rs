@@ -75,6 +75,10 @@ impl fmt::Display for RestoreSource {
 
 /// The effective tiering configs of one topic. A negative limit means none.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is the effective value of a topic config"
+)]
 pub struct TieringConfig {
     /// `remote.storage.enable`.
     pub is_enabled: bool,

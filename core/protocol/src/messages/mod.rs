@@ -2,6 +2,7 @@
 //!
 //! Every message has `decode` and `encode` for each of its versions, and its spec's defaults.
 #![allow(clippy::field_reassign_with_default)] // fields that a version lacks keep their defaults
+#![allow(clippy::struct_excessive_bools)] // the specs define the fields
 
 use crate::ApiKey;
 use std::ops::RangeInclusive;

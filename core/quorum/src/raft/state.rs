@@ -126,6 +126,10 @@ impl VoterSurvey {
 
 /// The state that only a multi-node quorum needs.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts of this run; `RaftRole` is the state"
+)]
 pub(crate) struct RaftState {
     /// Whether the quorum has or may get other nodes.
     pub(crate) multi_node: bool,

@@ -260,6 +260,10 @@ const METADATA: &str = "__cluster_metadata-0";
 
 /// All log directories, by index, and the state that concerns all of them.
 #[derive(Clone, Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts of the startup, the settings and the registration"
+)]
 pub(crate) struct LogDirs {
     dirs: Vec<LogDir>,
     /// Whether the previous run ended without a clean shutdown.

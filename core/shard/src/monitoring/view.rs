@@ -16,6 +16,10 @@ use crate::{AppendTimes, OWN, PartitionId, Shard};
 
 /// One replica of this node.
 #[derive(Clone, Copy, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "a read-only report of separately owned states"
+)]
 pub struct ReplicaView<'a> {
     /// The partition.
     pub id: PartitionId,

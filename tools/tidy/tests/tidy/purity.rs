@@ -96,6 +96,19 @@ fn core_is_pure() {
     report("core/ must be deterministic and free of I/O", violations);
 }
 
+/// Cargo cannot add a lint to those that a crate inherits from the workspace.
+#[test]
+fn core_limits_the_booleans_of_a_struct() {
+    let lint = "#![deny(clippy::struct_excessive_bools)]";
+    let roots = sources("core", ".rs").into_iter();
+    let roots = roots.filter(|it| it.path.ends_with("/src/lib.rs") && !it.text.contains(lint));
+    let violations = roots.map(|it| format!("{}: no {lint}", it.path)).collect();
+    report(
+        "each crate in core/ must deny excessive booleans",
+        violations,
+    );
+}
+
 #[test]
 fn nothing_is_process_wide_outside_the_server() {
     let banned = [
