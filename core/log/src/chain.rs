@@ -16,7 +16,7 @@
 
 use std::ops::Range;
 
-use ottla_machine::Offset;
+use ottla_machine::{Offset, plant};
 
 use crate::Log;
 use crate::disk::file_names::{UNCHAINED, name};
@@ -58,6 +58,7 @@ impl Log {
     }
 
     pub(crate) fn chain_from(&self, log_start: Offset) -> Chain {
+        plant!(self.switch(), "break-taken-for-compaction" => return Chain::new(log_start, Offset(i64::MAX)));
         match self.config.owner_checks_end {
             // The metadata log has no holes, and the quorum verifies it.
             true => Chain::new(log_start, Offset(i64::MAX)),

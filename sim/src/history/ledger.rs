@@ -143,10 +143,6 @@ pub struct Ledger {
     is_cluster: bool,
     /// When a process last ended in a way that may have lost unsynced data.
     pub lossy: Option<Nanos>,
-    /// Whether a replica in a cluster may have lost records that it had not synced.
-    pub rolled_back: bool,
-    /// Whether the nodes acknowledge records that are not synced.
-    is_lossy: bool,
     /// `producer.id.expiration.ms`, if the script sets it.
     producer_expiration: Option<Nanos>,
     /// Whether any topic sets `flush.on.ack`.
@@ -209,7 +205,6 @@ impl Ledger {
     pub fn new(script: &Script) -> Ledger {
         let mut ledger = Ledger {
             is_cluster: script.is_cluster(),
-            is_lossy: script.is_lossy(),
             ..Ledger::default()
         };
         for (topic, value) in script.topic_durability() {
@@ -659,7 +654,6 @@ impl Ledger {
             book.reported.push((at, 0, book.high_watermark));
         }
         let lossy = *how == Death::PowerCut || fault_log.failed_in_last_life();
-        self.rolled_back |= lossy && self.is_lossy && self.is_cluster;
         if !lossy || self.is_cluster {
             return;
         }

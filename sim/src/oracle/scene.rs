@@ -93,19 +93,14 @@ impl<'a> Scene<'a> {
     }
 
     /// Whether a replica of a compacted log may have missed an expired tombstone or marker at this
-    /// offset, because it was rolled back or is new, or a leader has expired that too early.
+    /// offset, because an operator has accepted that.
     pub fn may_have_missed(&self, partition: Partition, offset: i64) -> bool {
         offset < self.missed_below(partition)
     }
 
     /// The offset below which [`Scene::may_have_missed`] is true.
     pub(super) fn missed_below(&self, partition: Partition) -> i64 {
-        if self.ledger.rolled_back {
-            return i64::MAX;
-        }
-        let of_new_replica = self.truth(partition).map(|it| it.missed_below);
-        let of_leader = self.ledger.expired_below.get(&partition).copied();
-        of_new_replica.max(of_leader).unwrap_or(i64::MIN)
+        self.truth(partition).map_or(0, |it| it.missed_below)
     }
 
     /// Whether a leader may have removed a tombstone or marker while a replica was away.

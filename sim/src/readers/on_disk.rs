@@ -16,7 +16,7 @@ use crate::environment::storage::{Storage, raw_path};
 use crate::ids::{Partition, Producer};
 
 /// The position of a batch's attributes, where the checksummed bytes start.
-const COVERED_FROM: usize = 21;
+pub const COVERED_FROM: usize = 21;
 
 /// The directory of the metadata log.
 pub const METADATA_DIR: &str = "__cluster_metadata-0";

@@ -350,6 +350,15 @@ pub enum Fault {
         /// Selects the replica.
         place: u64,
     },
+    /// A bit flips in the same transaction marker on every replica, whatever the aim.
+    DestroyMarker {
+        /// Selects the partition and the marker.
+        place: u64,
+        /// Whether the nodes keep running. Otherwise they restart.
+        running: bool,
+    },
+    /// An operator reassigns a partition to its corrupt replicas alone, whatever the aim.
+    KeepCorruptReplicas,
     /// The network drops packets between the node and some others.
     Isolate {
         /// The other nodes, as one bit each. The lowest bit is node 1.

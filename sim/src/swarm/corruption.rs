@@ -4,7 +4,7 @@
 use super::cluster::{Focus, STARTUP, partitions};
 use super::{Profile, rereader, strikes};
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::{Aim, Fault, MS, Nanos, SECOND, Script, Site, TimedFault, Trigger};
+use crate::script::{Aim, Fault, MS, Nanos, Operation, SECOND, Script, Site, TimedFault, Trigger};
 
 /// The steps of a repair, after which a crash must not lose its progress or its doubts.
 const REPAIR_SITES: [&str; 8] = [
@@ -64,10 +64,39 @@ pub(super) fn script(seed: u64) -> Script {
             .settings
             .insert("log.cleaner.backoff.ms".into(), backoff_ms);
     }
+    add_dangerous_moves(&mut stream, &mut script);
+    add_lost_marker(&mut stream, &mut script);
     rereader::add_steady(&mut script);
     script.faults.retain(|fault| fault.at < script.horizon);
     script.faults.sort_by_key(|fault| fault.at);
     script
+}
+
+/// Adds an operator who removes the intact replicas just after a fault, before a node can notice it.
+fn add_dangerous_moves(stream: &mut Stream, script: &mut Script) {
+    let is_enabled = stream.one_in(4);
+    let faults = script.faults.iter().filter(|it| it.what.edits_replica());
+    for at in Vec::from_iter(faults.map(|it| it.at)) {
+        if is_enabled && stream.one_in(3) {
+            let fault = TimedFault::new(at + stream.size(10, MS), Fault::KeepCorruptReplicas);
+            script.faults.push(fault);
+        }
+    }
+}
+
+/// Destroys a marker in some of the scripts with transactions. Several attempts make up for those
+/// that meet another corruption.
+fn add_lost_marker(stream: &mut Stream, script: &mut Script) {
+    let transacts = |op: &Operation| matches!(op, Operation::Transact { .. });
+    if !stream.one_in(3) || !script.operations().any(transacts) {
+        return;
+    }
+    for _ in 0..4 {
+        let (place, running) = (stream.bits(), stream.coin());
+        let at = stream.within(script.horizon / 3, script.horizon);
+        let fault = TimedFault::new(at, Fault::DestroyMarker { place, running });
+        script.faults.push(fault);
+    }
 }
 
 fn compacts(script: &Script) -> bool {

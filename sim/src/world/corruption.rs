@@ -1,13 +1,18 @@
 //! Injects corruption into a minority of the voters, or into any replicas of a partition that still
 //! have each committed batch between them. Every oracle keeps checking: the cluster must keep all
-//! committed records, and heal by itself.
+//! committed records, and heal by itself. Only a destroyed transaction marker needs an operator.
 
 use std::collections::BTreeSet;
 
 use ottla_machine::{NodeId, Offset};
+use ottla_protocol::messages::AlterPartitionReassignmentsRequest;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 
 use super::World;
 use super::disks::{Extent, Lost};
+use super::inquiries::frame;
 use crate::draw::{Domain, Stream};
 use crate::environment::node_config;
 use crate::environment::storage::Storage;
@@ -135,6 +140,84 @@ impl World {
             }
             self.reached("several replicas of a partition were corrupt");
         }
+        self.record_corruption(id, partition, &before, corruption);
+    }
+
+    /// Corrupts every copy of a committed marker, so that only `--accept-loss` ends the hole.
+    pub(super) fn destroy_marker(&mut self, place: u64, is_running: bool) {
+        let is_simple = |id: NodeId| {
+            let node = &self.nodes[index(id)];
+            node.unmounted.is_none() && self.view(id).media.dirs().len() == 1
+        };
+        let is_spare = !self.script.is_lossy()
+            && self.script.store.is_none()
+            && self.is_tolerated()
+            && self.observer.losses.iter().all(Option::is_none)
+            && self.script.topology.ids().all(is_simple);
+        let mut markers = Vec::new();
+        for (partition, ..) in self.observer.user_assignments() {
+            let truth = &self.observer.partitions[&partition];
+            if is_spare && !truth.unclean && !self.is_compacted(partition) {
+                let kept = truth.log.markers().filter(|it| truth.highest_start < *it);
+                markers.extend(kept.map(|it| (partition, it)));
+            }
+        }
+        if markers.is_empty() {
+            return;
+        }
+        let mut stream = self.env.draw.stream(Domain::Damage, place);
+        let (partition, offset) = *stream.pick(&markers);
+        let dir = self.observer.partitions[&partition].log.dir.clone();
+        let assignment = self.observer.assignment(partition).cloned();
+        self.reached("every copy of a transaction marker was corrupted");
+        for id in assignment.iter().flat_map(|it| it.replicas.clone()) {
+            if !is_running || self.view(id).broker.is_none() {
+                self.stop_for_editing(id);
+            }
+            let media = &mut self.env.node(id).media;
+            let before = media.clone();
+            if let Some(corruption) = replica::rot_batch(media, &dir, offset, &mut stream) {
+                self.record_corruption(id, partition, &before, corruption);
+            }
+        }
+    }
+
+    /// Requests the reassignment that would lose the most: it removes the intact replicas.
+    pub(super) fn keep_corrupt_replicas(&mut self) {
+        let found = (self.observer.user_assignments()).find(|it| self.is_corrupt_anywhere(it.0));
+        let Some((partition, topic, assignment)) = found else {
+            return;
+        };
+        let is_corrupt = |id: &&NodeId| {
+            self.observer.losses[index(**id)].is_some_and(|it| it.of_replica == Some(partition))
+        };
+        let corrupt = assignment.replicas.iter().filter(is_corrupt);
+        let replicas = Vec::from_iter(corrupt.map(|id| id.0));
+        if replicas.is_empty() {
+            return;
+        }
+        let request = AlterPartitionReassignmentsRequest {
+            timeout_ms: 1_000,
+            topics: vec![ReassignableTopic {
+                name: topic.name.to_string().into(),
+                partitions: vec![ReassignablePartition {
+                    partition_index: partition.index,
+                    replicas: Some(replicas),
+                }],
+            }],
+            ..Default::default()
+        };
+        self.send_to_controller(frame!(AlterPartitionReassignments, 0, request));
+        self.reached("an operator reassigned a partition to its corrupt replicas");
+    }
+
+    fn record_corruption(
+        &mut self,
+        id: NodeId,
+        partition: Partition,
+        before: &Storage,
+        corruption: replica::Corruption,
+    ) {
         self.reached("a replica's files were corrupted");
         self.trace(Lane::Fault, || format!("node {id}: {}", corruption.what));
         let latent = corruption.latent.map(|it| Latent::Replica(partition, it));
@@ -146,11 +229,8 @@ impl World {
         if corruption.is_producer_state && may_lack_batches {
             self.record_fault(id, Entry::ProducerStateLost(partition));
         }
-        if corruption.is_unlisted {
-            self.excuse_rollback(partition);
-        }
         self.record_loss(id, Lost::Suspected);
-        self.record_damage(id, &before);
+        self.record_damage(id, before);
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.of_replica = Some(partition);
             loss.is_unlisted = corruption.is_unlisted;
@@ -167,14 +247,6 @@ impl World {
             file.is_pending = self.observer.losses[index(id)].is_some();
         }
         self.observer.damaged.extend(files);
-    }
-
-    /// Records that a replica may have lost tombstones and markers without knowing it. As in Kafka,
-    /// the other replicas may expire those before it has fetched them again.
-    pub(super) fn excuse_rollback(&mut self, partition: Partition) {
-        if let Some(truth) = self.observer.partitions.get_mut(&partition) {
-            truth.missed_below = truth.log.end();
-        }
     }
 
     pub(super) fn intact_batches(&self, partition: Partition) -> BTreeSet<i64> {

@@ -86,6 +86,8 @@ impl World {
             }
             Fault::CorruptMetadata { place, running } => self.corrupt_metadata(id, place, running),
             _ if fault.edits_replica() => self.damage_replica(id, fault),
+            Fault::DestroyMarker { place, running } => self.destroy_marker(place, running),
+            Fault::KeepCorruptReplicas => self.keep_corrupt_replicas(),
             Fault::Age => self.age(),
             Fault::Backup if !self.is_sole_voter_for_now(id) => {
                 self.node(id).backup = Some(self.env.node(id).media.durable_image())
@@ -247,25 +249,20 @@ impl World {
         if let Some(loss) = &mut self.observer.losses[index(id)] {
             loss.is_silent |= is_silent;
         }
-        if on_disk::directory_id(self.view(id).media).is_some() {
-            let assignments = self.observer.assignments();
-            let own = assignments.filter(|(.., it)| it.replicas.contains(&id));
-            for partition in Vec::from_iter(own.map(|(partition, ..)| partition)) {
-                self.excuse_rollback(partition);
-            }
-        }
         self.notify(Lane::Disk(id), id, &Seen::DiskLost);
         old
     }
 
-    /// Whether a marker file claims that the disk has every record that the broker acknowledged.
-    /// The controller then keeps the broker eligible for leadership.
+    /// Whether every log directory claims to have each record that the broker acknowledged. The
+    /// controller then keeps the broker eligible for leadership.
     fn claims_everything(&self, id: NodeId) -> bool {
         let broker = self.observer.image().broker(id);
-        let served = broker.map(|it| it.served_epoch);
-        let epoch_in = |name| clean_shutdown::parse(&on_disk::file(self.view(id).media, name)?);
-        let mut epochs = MARKERS.into_iter().filter_map(epoch_in);
-        epochs.any(|epoch| Some(epoch) >= served)
+        let (served, media) = (broker.map(|it| it.served_epoch), self.view(id).media);
+        media.dirs().all(|dir| {
+            let epoch_in = |name| clean_shutdown::parse(&on_disk::file_in(media, dir, name)?);
+            let mut epochs = MARKERS.into_iter().filter_map(epoch_in);
+            epochs.any(|epoch| Some(epoch) >= served)
+        })
     }
 
     /// Whether an operation on one of the node's marker files was made to fail.
@@ -443,16 +440,11 @@ impl World {
         let (observer, topology) = (&self.observer, &self.script.topology);
         let is_affected = |other: &NodeId| *other == id || observer.losses[index(*other)].is_some();
         let affected = topology.brokers().filter(is_affected).count();
-        // With several log directories, a node that has stopped uncleanly leaves the ELR on its return.
-        let is_gone = |other: &NodeId| {
-            let has_several = self.view(*other).media.dirs().count() > 1;
-            is_affected(other) || has_several && !self.nodes[index(*other)].ready
-        };
         let has_other_copy = observer
             .assignments()
             .filter(|(.., it)| it.replicas.contains(&id))
             .all(|(.., it)| {
-                it.replication_factor() > affected && !it.isr.iter().chain(&it.elr).all(is_gone)
+                it.replication_factor() > affected && !it.isr.iter().chain(&it.elr).all(is_affected)
             });
         let role = topology.node(id).role;
         let spares_partitions =

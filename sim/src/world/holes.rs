@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ottla_broker::ReplicaView;
-use ottla_log::Log;
+use ottla_log::{Log, OpenTransaction};
 use ottla_machine::{NodeId, Offset};
 use ottla_protocol::messages::accept_loss_request::{
     AcceptLossPartition, AcceptLossTopic, AcceptLossTransaction,
@@ -67,14 +67,16 @@ impl World {
             }
             self.reached("an operator accepted the loss of a hole");
             self.notify(Lane::Fault, id, &Seen::LossAccepted(partition));
-            let truth = self.observer.partitions.entry(partition);
-            truth.and_modify(|it| it.may_have_filler = true);
+            if let Some(truth) = self.observer.partitions.get_mut(&partition) {
+                truth.may_have_filler = true;
+                if hole == Hopeless::Unconfirmed {
+                    truth.missed_below = truth.log.end();
+                }
+            }
             let truth = self.observer.partitions.get(&partition);
             let is_checked = self.script.is_cluster() && truth.is_some_and(|it| !it.unclean);
-            match hole {
-                Hopeless::Unconfirmed => self.excuse_rollback(partition),
-                Hopeless::Destroyed if is_checked => self.give_up(partition, &topic),
-                Hopeless::Destroyed => {}
+            if hole == Hopeless::Destroyed && is_checked {
+                self.give_up(partition, &topic);
             }
             // The command also ends the wait of a leader that needs this replica's records.
             let leader = self
@@ -170,13 +172,25 @@ impl World {
         })
     }
 
+    /// The outcome that the operator finds out for a transaction whose marker may be in a hole.
+    fn true_outcome(&self, id: NodeId, partition: Partition, open: &OpenTransaction) -> Outcome {
+        let truth = self.observer.partitions.get(&partition);
+        let ending = truth.and_then(|it| it.log.ending(open.producer_id, open.last.0));
+        let log = self.log_of(id, partition);
+        let is_lost = |at| log.is_some_and(|it| it.hole_at(Offset(at)).is_some());
+        match ending.filter(|(at, _)| is_lost(*at)) {
+            Some((_, true)) => Outcome::Commit,
+            Some((_, false)) => Outcome::Abort,
+            None => Outcome::Continue,
+        }
+    }
+
     fn send_acceptance(&mut self, id: NodeId, partition: Partition, topic: String) {
-        // The observer keeps no outcomes, so the operator asks for no marker that lacks evidence.
         let log = self.log_of(id, partition);
         let unknown = log.into_iter().flat_map(|it| it.unknown_outcomes());
         let transactions = unknown.map(|it| AcceptLossTransaction {
             first_offset: it.transaction.first.0,
-            outcome: Outcome::Continue.code(),
+            outcome: self.true_outcome(id, partition, &it.transaction).code(),
         });
         let request = AcceptLossRequest {
             topics: vec![AcceptLossTopic {

@@ -15,7 +15,6 @@ use crate::history::{Death, Seen};
 use crate::ids::Partition;
 use crate::oracle::{DiskRetries, Verdict, Violation, step_budget};
 use crate::readers::observer::{ClusterEvent, FollowerState, ReplicaState};
-use crate::readers::on_disk;
 use crate::script::topology::{index, node_of};
 use crate::script::{Nanos, SECOND};
 use crate::world::trace::{Hash, Lane, Lines};
@@ -298,7 +297,7 @@ impl World {
         let events = std::mem::take(&mut self.observer.events);
         for event in &events {
             self.excuse_unclean_election(id, event);
-            self.excuse_missed_deletions(event);
+            self.note_expirable(event);
             if let ClusterEvent::LeaderEstablished(partition) = event {
                 self.excuse_waived_wait(id, *partition);
                 self.check_silent_leader(id, *partition);
@@ -341,26 +340,13 @@ impl World {
         self.reached("an operator's choice ended the rules of one partition");
     }
 
-    /// Records that a new replica continues from records that the current leader did not send: it
-    /// has the directory of an earlier assignment, or the leader changed while it was copying. As
-    /// in Kafka, it may then miss expired tombstones and markers (`docs/cluster.md`, "Limits").
-    fn excuse_missed_deletions(&mut self, event: &ClusterEvent) {
-        let ClusterEvent::PartitionChanged(partition, Some(before), after) = event else {
-            return;
-        };
-        let Some(truth) = self.observer.partitions.get_mut(partition) else {
-            return;
-        };
-        if before.isr.len() == before.replicas.len() {
+    /// Records the tombstones and markers that may have expired before the ISR shrank.
+    fn note_expirable(&mut self, event: &ClusterEvent) {
+        if let ClusterEvent::PartitionChanged(partition, Some(before), _) = event
+            && let Some(truth) = self.observer.partitions.get_mut(partition)
+            && before.isr.len() == before.replicas.len()
+        {
             truth.expirable_below = truth.log.end();
-        }
-        let mut outside = after.replicas.iter().filter(|id| !after.isr.contains(id));
-        if outside.any(|id| {
-            let is_new = after.adding.contains(id) || self.observer.losses[index(*id)].is_some();
-            (!before.replicas.contains(id) || is_new && before.leader != after.leader)
-                && !on_disk::segments(&self.env.nodes[index(*id)].media, &truth.log.dir).is_empty()
-        }) {
-            truth.missed_below = truth.missed_below.max(truth.expirable_below);
         }
     }
 

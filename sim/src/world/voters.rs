@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    fn send_to_controller(&mut self, frame: Bytes) {
+    pub(super) fn send_to_controller(&mut self, frame: Bytes) {
         if let Some((id, ..)) = self.observer.controller {
             let is_broker = self.script.topology.node(id).role.is_broker();
             self.send_as_operator(id, LISTENERS.len() as u16 * u16::from(is_broker), frame);

@@ -39,6 +39,36 @@ fn replicas_move_while_they_are_written_to() {
 }
 
 #[test]
+fn surviving_majority_elects_a_leader_after_all_nodes_lose_power() {
+    let mut script = with_moves(20_000);
+    let power_cut = |id, down| {
+        fault(
+            7_000,
+            Aim::Node(id),
+            Fault::PowerCut { effects: None },
+            down,
+        )
+    };
+    script.faults = vec![
+        power_cut(1, 100),
+        power_cut(2, 100),
+        power_cut(3, 13_000),
+        power_cut(4, 13_000),
+    ];
+    let mut world = start(script);
+    run_to(&mut world, 7_050);
+    let committed = |world: &World| {
+        let mut partitions = world.observer().partitions.values();
+        partitions
+            .find(|it| it.log.dir == PARTITION)
+            .map(|it| it.log.end())
+    };
+    let before = committed(&world);
+    reach(&mut world, 19_000, |world| before < committed(world));
+    assert_eq!(world.run().failure, None);
+}
+
+#[test]
 fn leader_with_a_stalled_or_failed_disk_is_replaced_and_keeps_running() {
     for what in [DirFault::Stalls, DirFault::Fails] {
         let mut script = with_moves(14_000);

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use ottla_machine::{Emit, Level, Offset, ProducerId};
+use ottla_machine::{Emit, Level, Offset, ProducerId, plant};
 use ottla_record::{
     ABORT, BuilderSettings, COMMIT, NO_TIMESTAMP, control_batch, end_transaction_value,
 };
@@ -192,6 +192,7 @@ impl Log {
         let OpenTransaction {
             producer_id, last, ..
         } = crossing.transaction;
+        plant!(self.switch(), "lost-marker-not-restored" => return true);
         // The marker must precede the producer's next transaction that is not committed.
         let aborted = self.aborted.overlapping(last, crossing.until.plus(1));
         let aborted = aborted.filter(|it| it.producer_id == producer_id);

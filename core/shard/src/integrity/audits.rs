@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use ottla_machine::{Emit, Level, Now, Offset, Time, sometimes};
+use ottla_machine::{Emit, Level, Now, Offset, Time, plant, sometimes};
 
 use super::scrubber::ScrubberState;
 use crate::partition::Partition;
@@ -64,6 +64,7 @@ impl Audits {
             return;
         }
         let next = log.segment_from(audit.rest.start);
+        plant!(fx, "audit-verifies-nothing" => let next = None);
         audit.segment = next.filter(|it| it.start.max(audit.rest.start) < audit.rest.end);
         if let Some(segment) = &audit.segment {
             scrubber.request(slot, partition.dir, segment.start, timers);

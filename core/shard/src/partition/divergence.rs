@@ -28,7 +28,7 @@ impl Partition {
             erased_offset: part.erased_offset,
         };
         let log = self.open_log_mut().expect("a fetching replica is open");
-        plant!(log.switch(), "markers-compacted-while-replica-out-of-isr" => return Continuity::Intact);
+        plant!(log.switch(), "missed-tombstone-ignored" => return Continuity::Intact);
         log.continue_from(now, supplier, part.high_watermark)
     }
 

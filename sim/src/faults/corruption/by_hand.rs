@@ -1,6 +1,7 @@
 //! An operator's mistakes with the directory of one replica: deleting its files, for example to free
 //! space, or putting an old copy in its place.
 
+use ottla_log::inventory;
 use ottla_media::Opening;
 
 use super::replica::{Corruption, Latent, listed_segments};
@@ -10,7 +11,8 @@ use crate::environment::storage::{Storage, raw_path};
 use crate::readers::{journal, on_disk};
 
 /// Deletes whole segments with their indexes and snapshots, everything but the segments, or every
-/// file. On a running node, it deletes only sealed segments.
+/// file. The inventory may go with an inner segment. On a running node, it deletes only sealed
+/// segments.
 pub fn delete_files(
     media: &mut Storage,
     dir: &str,
@@ -37,7 +39,17 @@ pub fn delete_files(
         Harm::Remove.apply(media, path);
     }
     let has_segment = paths.iter().any(|it| it.ends_with(".log"));
-    let is_unlisted = has_segment && has_all_listed(media, dir);
+    // The neighbors of an inner segment show its loss, even without the inventory.
+    let left = on_disk::segments(media, dir);
+    let is_inner = left.range(..bases[last]).next().is_some()
+        && left.range(bases[last]..).next().is_some()
+        && has_segment;
+    let has_inventory = media.dirs().len() == 1 && media.status(inventory::FILE).is_ok();
+    if is_inner && has_inventory && !is_running && stream.coin() {
+        Harm::Remove.apply(media, inventory::FILE);
+        paths.push(inventory::FILE.to_owned());
+    }
+    let is_unlisted = has_segment && !is_inner && has_all_listed(media, dir);
     Some(Corruption {
         what: format!("{paths:?} are deleted"),
         is_unlisted,

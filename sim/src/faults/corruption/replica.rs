@@ -95,6 +95,29 @@ pub fn rot_batches(media: &mut Storage, dir: &str, stream: &mut Stream) -> Optio
     })
 }
 
+/// Flips a checksummed bit in the batch at this offset.
+pub fn rot_batch(
+    media: &mut Storage,
+    dir: &str,
+    offset: i64,
+    stream: &mut Stream,
+) -> Option<Corruption> {
+    let segments = on_disk::segments(media, dir);
+    let path = format!("{dir}/{}", segments.range(..=offset).next_back()?.1);
+    let content = on_disk::file(media, &path)?;
+    let start = batch_ends(&content, offset).pop().unwrap_or(0) + on_disk::COVERED_FROM as u64;
+    let end = batch_ends(&content, offset + 1).pop()?;
+    let at = (start < end).then(|| start + stream.below(end - start))?;
+    let byte = content[at as usize] ^ 1 << stream.below(8);
+    Some(Corruption {
+        what: format!("{path} has a flipped bit at {at}, in the batch at offset {offset}"),
+        is_unlisted: listed_bytes(media, dir, &path) <= at,
+        is_traceless: false,
+        is_producer_state: false,
+        latent: Some(add_flaws(media, &path, at, [Some(byte)].into_iter())?),
+    })
+}
+
 /// Makes a range of a running node's segment unreadable, or flips a bit, below offset `committed`.
 pub fn corrupt_running(
     media: &mut Storage,

@@ -1,20 +1,22 @@
-//! A replica of a compacted log joins the ISR without any record that was replaced or deleted.
-//! While a replica is out of the ISR, the leader keeps the tombstones that it commits.
+//! A deleted or replaced key never returns on any replica of a compacted log.
 //!
-//! The rules end once a replica is rolled back, because that may undo a tombstone too. They exempt
-//! tombstones that may have expired before a new replica started to copy the log, if that replica
-//! had an older directory or the leader changed meanwhile. They also exempt those of a replica that
-//! leads after it did not learn of a smaller ISR within `delete.retention.ms` (`docs/cluster.md`).
+//! - A replica joins the ISR, leads and rests without any record that was replaced or deleted, even
+//!   if it was rolled back or has an older directory. Only an operator's `--accept-loss` excuses one.
+//! - A replica lacks a tombstone only below its erased offset.
+//! - While a replica is out of the ISR, the leader keeps the tombstones that it commits, so that
+//!   a slow copy finishes. This exempts a leader that did not learn of the smaller ISR within
+//!   `delete.retention.ms`.
 
 use std::collections::BTreeMap;
 
+use ottla_log::Log;
 use ottla_machine::NodeId;
 use ottla_record::Batch;
 
 use crate::environment::storage::Storage;
 use crate::history::{Partition, Seen};
 use crate::oracle::storage::tiered;
-use crate::oracle::{Oracle, Scene, Verdict, fired};
+use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
 use crate::readers::observer::{ClusterEvent, LogCursor, PartitionTruth, StoredBatch};
 use crate::readers::on_disk::{self, DECOMPRESSED_LIMIT};
 use crate::script::SECOND;
@@ -34,7 +36,6 @@ pub struct Convergence {
 impl Oracle for Convergence {
     fn see(&mut self, scene: &Scene<'_>, seen: &Seen<'_>) -> Verdict {
         match seen {
-            _ if scene.ledger.rolled_back => {}
             Seen::Cluster(ClusterEvent::Committed(partition, batches)) => {
                 let topic = &scene.observer.partitions[partition].topic;
                 if scene.script.is_cluster() && scene.ledger.compacted.contains(topic) {
@@ -47,6 +48,9 @@ impl Oracle for Convergence {
                 let mut admitted = after.isr.iter().filter(|id| !before.isr.contains(id));
                 return admitted.try_for_each(|id| self.check(scene, *id, *partition));
             }
+            Seen::Cluster(ClusterEvent::LeaderEstablished(partition)) => {
+                return self.check(scene, scene.node, *partition);
+            }
             Seen::Tick if scene.at.is_multiple_of(SECOND) => {
                 let all = scene.observer.assignments();
                 let mut degraded = all.filter(|(.., it)| it.isr.len() < it.replicas.len());
@@ -56,6 +60,17 @@ impl Oracle for Convergence {
             _ => {}
         }
         Ok(())
+    }
+
+    fn sweep(&mut self, scene: &Scene<'_>) -> Verdict {
+        let mut partitions = self.committed.keys();
+        partitions.try_for_each(|it| self.check_erased_offset(scene, *it))
+    }
+
+    fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+        let all = scene.observer.assignments();
+        let mut in_sync = all.filter(|(.., it)| it.isr.contains(&scene.node));
+        in_sync.try_for_each(|(partition, ..)| self.check(scene, scene.node, partition))
     }
 }
 
@@ -85,11 +100,37 @@ impl Convergence {
             if let Some((newer, _)) = committed.get(&key)
                 && has_value
                 && *newer >= truth.missed_below
-                && !scene.may_have_expired_early(partition, *newer)
                 && (truth.highest_start..*newer).contains(&offset)
             {
                 let what = format!("has record {offset}, but not {newer}, which replaced it");
                 return fired!("{}: node {node} {what}", truth.log.dir);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_erased_offset(&self, scene: &Scene<'_>, partition: Partition) -> Verdict {
+        let view = scene.replica(scene.node, partition);
+        let replica = view.filter(|it| it.is_open() && !it.leaving);
+        let log = replica.and_then(|it| it.replica()).map(|it| it.log());
+        let is_readable = |it: &&Log| !it.is_compacting() && it.holes().next().is_none();
+        let Some(log) = log.filter(is_readable) else {
+            return Ok(());
+        };
+        let start = log.erased_offset().max(log.local_start()).0;
+        let complete = start.max(scene.missed_below(partition))..log.high_watermark().0;
+        let is_due = |(offset, has_value): &(i64, bool)| !has_value && complete.contains(offset);
+        let has_any = self.committed[&partition].values().any(is_due);
+        let logs = has_any.then(|| self.compare(scene, scene.node, partition));
+        let Some((truth, committed, own)) = logs.flatten() else {
+            return Ok(());
+        };
+        for (key, (offset, _)) in committed.iter().filter(|(_, it)| is_due(it)) {
+            if truth.highest_start <= *offset && own.get(key).is_none_or(|it| it.0 < *offset) {
+                let (dir, node, erased) = (&truth.log.dir, scene.node, log.erased_offset());
+                return fired!(
+                    "{dir}: node {node} lacks tombstone {offset}, but its erased offset is {erased}"
+                );
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Tracks the tombstones and markers that may have expired although a replica was away. That can
-//! happen on a replica that does not learn of a smaller ISR within `delete.retention.ms`, and
-//! matters once it leads (`docs/cluster.md`, "Limits").
+//! happen on a replica that does not learn of a smaller ISR within `delete.retention.ms`. Once
+//! it leads, the other replica has to copy the log again.
 
 use std::collections::BTreeMap;
 

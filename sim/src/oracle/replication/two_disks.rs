@@ -15,7 +15,7 @@ use crate::environment::node_config;
 use crate::history::Partition;
 use crate::oracle::{Scene, Verdict, fired};
 use crate::readers::observer::{Assignment, describe_assignment};
-use crate::script::{Operation, Script};
+use crate::script::{Fault, Operation, Script, TimedFault};
 
 const NAME: &str = "controller";
 const MIN_ISR: &str = "min.insync.replicas";
@@ -66,7 +66,9 @@ pub(super) fn check_grown(scene: &Scene<'_>) -> Verdict {
     let script = scene.script;
     // A reassignment of one partition may choose the factor of the whole topic.
     let moves = |op: &Operation| matches!(op, Operation::Reassign { .. });
-    if chooses_one_replica(script) || script.operations().any(moves) {
+    let shrinks = |it: &TimedFault| it.what == Fault::KeepCorruptReplicas;
+    let is_moved = script.operations().any(moves) || script.faults.iter().any(shrinks);
+    if chooses_one_replica(script) || is_moved {
         return Ok(());
     }
     let image = scene.observer.image();

@@ -1,16 +1,20 @@
 //! An operator who accepts the loss of a replica's holes loses nothing else. Once the holes are gone,
 //! the replica's files have each batch that was intact outside them, and the log's end has not moved
 //! back. Retention and compaction may have removed batches meanwhile.
+//!
+//! On every replica, each committed transaction keeps its outcome and ends, even if its marker was in
+//! a hole. The operator states the true outcome when a replica asks for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use ottla_broker::ReplicaView;
-use ottla_machine::NodeId;
+use ottla_machine::{NodeId, Offset};
 use ottla_record::Batches;
 
 use crate::history::{Partition, Seen};
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired, require};
+use crate::readers::observer::LogCursor;
 use crate::readers::on_disk;
 
 const NAME: &str = "accepted-loss";
@@ -45,6 +49,9 @@ impl Oracle for AcceptedLoss {
     }
 
     fn rested(&mut self, scene: &Scene<'_>, _: Rest) -> Verdict {
+        for ((_, partition), (end, _)) in &self.kept {
+            check_outcomes(scene, *partition, *end)?;
+        }
         let of_node = self.kept.iter().filter(|((it, _), _)| *it == scene.node);
         for ((_, partition), (end, kept)) in of_node {
             let Some(replica) = replica_of(scene, *partition) else {
@@ -68,6 +75,34 @@ impl Oracle for AcceptedLoss {
         }
         Ok(())
     }
+}
+
+/// Checks the transactions whose markers were committed below `end`.
+fn check_outcomes(scene: &Scene<'_>, partition: Partition, end: i64) -> Verdict {
+    let Some((truth, replica)) = scene.truth(partition).zip(replica_of(scene, partition)) else {
+        return Ok(());
+    };
+    let dir = &truth.log.dir;
+    for batch in LogCursor::at(replica.local_start.0).read(scene.media, dir, end) {
+        let (header, base) = (batch.header, batch.header.base_offset);
+        let has_records = header.is_transactional() && !header.is_control();
+        let ending = truth.log.ending(header.producer_id, base);
+        let is_known = has_records && truth.log.contains(&header) && truth.missed_below <= base;
+        let Some((marker, commits)) = ending.filter(|it| is_known && it.0 < end) else {
+            continue;
+        };
+        require!(
+            replica.last_stable_offset.0 != base,
+            "{dir}: the transaction at offset {base} is open again, but had ended at {marker}"
+        )?;
+        let aborted = replica.aborted(Offset(base), Offset(base + 1));
+        let is_aborted = aborted.iter().any(|it| it.0 == header.producer_id);
+        require!(
+            is_aborted != commits || replica.last_stable_offset.0 < base,
+            "{dir}: the batch at offset {base} no longer has the outcome of its marker at {marker}"
+        )?;
+    }
+    Ok(())
 }
 
 fn replica_of<'a>(scene: &Scene<'a>, partition: Partition) -> Option<ReplicaView<'a>> {

@@ -5,8 +5,9 @@
 //! - A node that has caught up after a fault has every committed batch of its replicas, with the
 //!   right checksum. So has every idle node.
 //!
-//! Retention, tiering and a reassignment may remove batches. A compacted log may lack any, which
-//! leaves them to `surviving-records`.
+//! Retention and tiering may remove batches. A reassignment may only if the fault came after its
+//! start, because no replica is verified twice. A compacted log may lack any, which leaves them to
+//! `surviving-records`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::history::{Partition, Seen};
 use crate::oracle::storage::tiered;
 use crate::oracle::{Oracle, Rest, Scene, Verdict, fired};
 use crate::readers::observer::{
-    ClusterEvent, LogCursor, PartitionTruth, ReplicaState, Requirement,
+    Assignment, ClusterEvent, LogCursor, PartitionTruth, ReplicaState, Requirement,
 };
 use crate::script::topology::index;
 
@@ -27,6 +28,8 @@ pub struct Repair {
     intact: BTreeMap<Partition, BTreeSet<i64>>,
     /// The highest local log start offset of any replica of each partition.
     local_starts: BTreeMap<Partition, i64>,
+    /// The partitions that had a fault during their current reassignment.
+    damaged_while_moving: BTreeSet<Partition>,
     /// Whether a fault has changed any disk.
     has_damage: bool,
 }
@@ -40,15 +43,22 @@ impl Oracle for Repair {
                 let corrupt = losses.filter_map(|it| it.of_replica);
                 let intact = corrupt.map(|it| (it, scene.observer.intact_batches(it, scene.nodes)));
                 self.intact = intact.collect();
+                let moving = scene.observer.assignments().filter(|it| is_moving(it.2));
+                self.damaged_while_moving = moving.map(|it| it.0).collect();
                 Ok(())
             }
             Seen::Cluster(ClusterEvent::PartitionChanged(partition, Some(before), after))
                 if before.replicas != after.replicas =>
             {
-                if let Some(intact) = self.intact.get_mut(partition) {
+                if self.damaged_while_moving.contains(partition)
+                    && let Some(intact) = self.intact.get_mut(partition)
+                {
                     *intact = scene.observer.intact_batches(*partition, scene.nodes);
                 }
-                Ok(())
+                if !is_moving(after) {
+                    self.damaged_while_moving.remove(partition);
+                }
+                self.sweep(scene)
             }
             Seen::Died { .. } | Seen::Ready { .. } => self.sweep(scene),
             Seen::CaughtUp => {
@@ -91,6 +101,10 @@ impl Oracle for Repair {
             false => Ok(()),
         }
     }
+}
+
+fn is_moving(partition: &Assignment) -> bool {
+    !partition.adding.is_empty() || !partition.removing.is_empty()
 }
 
 impl Repair {

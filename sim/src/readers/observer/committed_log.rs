@@ -227,6 +227,8 @@ pub struct CommittedLog {
     /// The name of the log's directory.
     pub dir: String,
     batches: BTreeMap<i64, Stamp>,
+    /// Whether each transaction marker commits, by its producer id and offset.
+    markers: BTreeMap<(i64, i64), bool>,
     cursor: LogCursor,
 }
 
@@ -271,7 +273,28 @@ impl CommittedLog {
             .iter()
             .map(|it| (it.header.base_offset, Stamp::of(&it.header)));
         self.batches.extend(stamps);
+        let is_marker = |it: &&StoredBatch| it.header.is_control() && it.header.is_transactional();
+        for marker in batches.iter().filter(is_marker) {
+            let key = (marker.header.producer_id, marker.header.base_offset);
+            self.markers.insert(key, marker.commits(media));
+        }
         batches
+    }
+
+    /// The offsets of the committed transaction markers.
+    pub fn markers(&self) -> impl Iterator<Item = i64> {
+        self.markers.keys().map(|(_, offset)| *offset)
+    }
+
+    /// The offset of the marker that ends this producer's batch at `offset`, and whether it commits.
+    pub fn ending(&self, producer: i64, offset: i64) -> Option<(i64, bool)> {
+        let mut later = (self.markers).range((producer, offset)..(producer, i64::MAX));
+        later.next().map(|((_, at), commits)| (*at, *commits))
+    }
+
+    /// Whether this very batch is committed.
+    pub fn contains(&self, header: &Header) -> bool {
+        self.batches.get(&header.base_offset) == Some(&Stamp::of(header))
     }
 
     /// The committed batches in this range that a replica's files lack. Unlike

@@ -178,7 +178,7 @@ pub struct PartitionTruth {
     pub may_have_filler: bool,
     /// The committed end when the ISR last had all replicas. No later tombstone has expired.
     pub expirable_below: i64,
-    /// The offset below which a new replica may have missed expired tombstones and markers.
+    /// The offset below which an operator has accepted that deleted keys may return.
     pub missed_below: i64,
     /// The last stable offsets of replicas that could not know the markers in their holes.
     pub held_back_at: BTreeSet<i64>,

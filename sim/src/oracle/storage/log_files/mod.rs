@@ -31,7 +31,7 @@ const TEMPORARY: [&str; 5] = [".tmp", ".cleaned", ".swap", ".part", "-delete"];
 const ANY_END: RangeInclusive<i64> = 0..=i64::MAX;
 const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
 /// Even a slow disk finishes with a temporary file in this time.
-const LEAST_REST: Nanos = 3 * SECOND;
+pub(super) const LEAST_REST: Nanos = 3 * SECOND;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default)]
