@@ -171,6 +171,8 @@ impl Inventory {
     /// Removes everything that a truncation to `end` may remove.
     pub fn truncate(&mut self, end: Offset) {
         self.end = self.end.min(end);
+        // The segments that replace the truncated ones form a chain, and roll without a sync.
+        self.unchained_to = self.unchained_to.min(end);
         self.epochs.retain(|(_, start)| *start < end);
         self.later_epochs.retain(|(_, start)| *start < end);
         // A segment that starts there stays, empty. The one before it keeps its size, which may be

@@ -6,7 +6,7 @@ use ottla_log::{Absent, Deletions, FillPart, LogConfig, Unusable, filler};
 use ottla_machine::{LeaderEpoch, Offset};
 use ottla_testdisk::Disk;
 
-use crate::gaps::{drop_segment, follower, killed, open_intact};
+use crate::gaps::{copy, drop_segment, follower, killed, open_intact};
 use crate::harness::{World, drop_file, plain, put};
 use crate::history::{Checkpoints, contents, crashed, edit, named, path, response, stored};
 
@@ -186,6 +186,23 @@ fn truncation_lowers_the_offset_up_to_which_gaps_are_accepted() {
         assert_eq!(named(&world.disk, "unchained"), markers);
         assert_eq!((world.holes(), world.log.unconfirmed_end()), (vec![], None));
     }
+}
+
+#[test]
+fn segments_that_replace_truncated_ones_form_a_chain_before_the_next_inventory() {
+    let (disk, mut checkpoints) = without_inventory();
+    checkpoints.inventory = Some(Inventory::foreign());
+    let world = open_intact(&checkpoints, disk);
+    let mut checkpoints = checkpoints.updated(&world);
+    let truncating = checkpoints.begin_truncated(world.disk.killed(), 6);
+    let mut world = truncating.until_open();
+    copy(&mut world, [6, 8]);
+    let mut disk = world.disk.killed();
+    // A power loss takes the batch at offset 6, but not the next segment.
+    shorten(&mut disk, 4);
+    checkpoints.recovery_point = Offset(6);
+    (checkpoints.inventory.as_mut().expect("it is stored")).truncate(Offset(6));
+    assert_eq!(checkpoints.open(disk, 2).holes(), [(6, 8)]);
 }
 
 #[test]

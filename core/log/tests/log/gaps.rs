@@ -10,7 +10,7 @@ use crate::harness::{World, drop_file, plain, put, strays};
 use crate::history::{Checkpoints, Stored, contents, edit, path, regular, stored};
 
 /// Appends batches of two records with these base offsets, as a follower.
-fn copy(world: &mut World, offsets: impl IntoIterator<Item = i64>) {
+pub fn copy(world: &mut World, offsets: impl IntoIterator<Item = i64>) {
     for offset in offsets {
         let mut batch = plain(2, 40, 999_000).to_vec();
         batch[..8].copy_from_slice(&offset.to_be_bytes());
