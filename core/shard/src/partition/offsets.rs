@@ -96,8 +96,16 @@ impl Partition {
 
     /// The inventory against which opening checks the replica's files.
     pub fn stored_inventory(&self, dirs: &LogDirs) -> Inventory {
-        match self.inventory_entry(dirs) {
-            Some(entry) => entry.log.clone(),
+        if let Some(entry) = self.inventory_entry(dirs) {
+            return entry.log.clone();
+        }
+        let key = self.key();
+        match (dirs.iter()).find_map(|it| it.checkpoints.entry(&key, self.id)) {
+            // An operator has moved the log, possibly after a power loss had left a break.
+            Some(elsewhere) => Inventory {
+                unchained_to: elsewhere.log.unchained_to,
+                ..Inventory::default()
+            },
             None if dirs[self.dir].checkpoints.has_lost_inventory() => Inventory::default(),
             // A clean shutdown lists all logs, so an operator has added this one.
             None if self.is_newer_than_inventory(dirs) && !dirs.was_clean() => Inventory::default(),

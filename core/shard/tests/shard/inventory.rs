@@ -558,3 +558,31 @@ fn gap_that_kafka_has_left_is_no_loss_even_after_the_inventory_is_lost() {
         world = start(disk, cluster, is_clean);
     }
 }
+
+#[test]
+fn compacted_log_that_an_operator_has_moved_ends_at_a_torn_segment() {
+    let setting = || Setting {
+        second: true,
+        ..Setting::seed(1)
+    };
+    let mut world = World::new(setting());
+    let cluster = &mut world.cluster;
+    cluster.topic("t", 1, 1);
+    cluster.config("t", "internal.segment.bytes", "100");
+    cluster.config("t", "min.compaction.lag.ms", "1000000000");
+    cluster.config("t", "cleanup.policy", "compact");
+    let mut world = world.up();
+    for value in ["a", "b", "c", "d", "e"] {
+        world.produce(1, 0, -1, value);
+        save_inventory(&mut world);
+    }
+    let (mut disk, cluster) = end(world, false);
+    let mut dirs = ["t-0".to_owned(), format!("{SECOND_PATH}/t-0")];
+    dirs.sort_by_key(|it| disk.bytes(&format!("{it}/{}", segment(2))).is_none());
+    let [from, to] = dirs;
+    edit(&mut disk, &from, &segment(2), Vec::clear);
+    disk.media.rename(&from, &to).expect("a directory");
+    let mut world = World::over(disk.media, cluster, setting()).up();
+    world.pass(limits::BACKGROUND_OPEN_DELAY_MS);
+    assert_eq!(world.replica().assigned, Offset(2));
+}
