@@ -115,7 +115,7 @@ pub(crate) struct Checkpoints {
 enum RecoveryPoints {
     /// They are missing or invalid, as no other broker would leave them.
     Corrupt,
-    /// They have the metadata log's line, which Kafka drops.
+    /// They have the line of the metadata log or of the inventory. Kafka drops both.
     #[default]
     Own,
     /// Kafka has written them, or an earlier release outside its first log directory.
@@ -158,7 +158,8 @@ impl Checkpoints {
         self.offsets[file] = parse_offsets(bytes).map_err(|why| why.to_string())?;
         if file == RECOVERY {
             let offsets = &self.offsets[RECOVERY];
-            self.recovery_points = match offsets.contains_key(&metadata_key()) {
+            let own = [metadata_key(), inventory_key()];
+            self.recovery_points = match own.iter().any(|it| offsets.contains_key(it)) {
                 true => RecoveryPoints::Own,
                 false if offsets.is_empty() => RecoveryPoints::Empty,
                 false => RecoveryPoints::Foreign,
@@ -263,8 +264,10 @@ impl Checkpoints {
     /// Takes the offsets from the inventory, once all files are loaded.
     pub fn apply_inventory(&mut self) {
         if !self.has_current_inventory {
-            use RecoveryPoints::{Corrupt, Own};
-            let is_lost = self.had_spare && matches!(self.recovery_points, Own | Corrupt);
+            let is_lost = match self.recovery_points {
+                RecoveryPoints::Corrupt => self.had_spare,
+                _ => self.offsets[RECOVERY].contains_key(&inventory_key()),
+            };
             self.inventory.set_replaces_lost(is_lost);
             // Only the scrubber can find a lost transaction index of an adopted log.
             self.changed[SCRUB] |= !std::mem::take(&mut self.offsets[SCRUB]).is_empty();
@@ -436,8 +439,7 @@ impl Checkpoints {
             let is_due = scope == SaveScope::All || file == RECOVERY && !self.lowered.is_empty();
             if is_due && std::mem::take(&mut self.changed[file]) {
                 if file == RECOVERY {
-                    // The line tells a lost inventory from one that Kafka has outdated.
-                    self.offsets[file].entry(metadata_key()).or_insert(0);
+                    self.offsets[file].entry(inventory_key()).or_insert(0);
                 }
                 files.push_back((file, Bytes::from(print_offsets(&self.offsets[file]))));
             }
@@ -639,6 +641,12 @@ impl Checkpoints {
 
 fn metadata_key() -> CheckpointKey {
     (METADATA_TOPIC.to_owned(), 0)
+}
+
+/// The line of the recovery points that tells a lost inventory from the first start after Kafka or
+/// an earlier release, whose logs may have gaps without a marker.
+fn inventory_key() -> CheckpointKey {
+    (inventory::FILE.to_owned(), 0)
 }
 
 pub(crate) fn file_name(file: usize) -> Name {

@@ -560,6 +560,26 @@ fn gap_that_kafka_has_left_is_no_loss_even_after_the_inventory_is_lost() {
 }
 
 #[test]
+fn gap_is_no_loss_if_an_earlier_release_has_lost_its_inventory() {
+    let (mut disk, cluster) = without_third_segment();
+    disk.media.unlink(FILE).expect("a file");
+    let recovery_points = b"0\n2\n__cluster_metadata 0 1\nt 0 5\n";
+    disk.put("", RECOVERY_POINTS, recovery_points);
+    let mut world = start(disk, cluster, true);
+    assert_eq!(world.holes(), []);
+    assert_eq!(world.all(1, 0).len(), 4);
+}
+
+#[test]
+fn inventory_that_is_lost_with_the_spare_space_hides_no_missing_segment() {
+    let (mut disk, cluster) = without_third_segment();
+    for name in [FILE, SPARE] {
+        disk.media.unlink(name).expect("a file");
+    }
+    assert_eq!(start(disk, cluster, true).holes(), [(2, 3)]);
+}
+
+#[test]
 fn compacted_log_that_an_operator_has_moved_ends_at_a_torn_segment() {
     let setting = || Setting {
         second: true,

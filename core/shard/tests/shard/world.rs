@@ -732,7 +732,8 @@ fn contains(bytes: &[u8], wanted: &[u8]) -> bool {
 pub fn recovery_points(disk: &Disk) -> Option<Vec<(String, i32, i64)>> {
     let bytes = disk.bytes("recovery-point-offset-checkpoint")?;
     let mut points = parse_offsets(&bytes).ok()?;
-    points.remove(&(METADATA_TOPIC.to_owned(), 0))?;
+    points.remove(&(METADATA_TOPIC.to_owned(), 0));
+    points.remove(&(inventory::FILE.to_owned(), 0))?;
     let each = |((topic, index), offset)| (topic, index, offset);
     Some(points.into_iter().map(each).collect())
 }
