@@ -48,21 +48,9 @@ run of each, outside the test suite.
 - rsyslog 8.2302 with `omkafka` and `imkafka`
 - ClickHouse 18.16 with the Kafka table engine
 
-With Ottla 0.2.0, each of these tools handled 600 records on three nodes, through two kills and a stop, and lost none.
-That result is also from one run of each, outside the test suite.
-
-| Tool | Repeated records |
-|---|---|
-| Quix Streams 3.28, stateful and exactly once | 0 |
-| Sarama 1.62: idempotent, and with its default protocol version | 0 and 2 |
-| kafka-go 0.4.51, with `FetchMessage` | 3 |
-| Bytewax 0.21 | 1 |
-| Celery 5.7 | 1 |
-| Faust 0.15 with aiokafka 0.13 | 2 |
-| syslog-ng 3.38 | 3 |
-
-kafka-go's `ReadMessage` skipped one record, because that library drops a record whose commit fails. Faust with aiokafka 0.12
-does not start: it sends version 1 of CreateTopics, which Kafka 4 has removed too.
+Quix Streams, Sarama, kafka-go, Bytewax, Celery, Faust and syslog-ng have worked too, but are untested with this release.
+With kafka-go, use `FetchMessage`, because `ReadMessage` drops a record whose commit fails. Faust needs aiokafka 0.13:
+with 0.12, it sends version 1 of CreateTopics, which Kafka 4 has removed too.
 
 [Testcontainers](testcontainers.md) starts Ottla's image in Java, Python, Node and Go.
 
