@@ -26,6 +26,9 @@ pub const UNREADABLE_SKIP_BYTES: u64 = 16 << 20;
 /// The corrupt ranges of a segment after which all the rest counts as one more.
 pub const CORRUPT_RANGES: usize = 256;
 
+/// The partners that an inventory entry lists: enough for seven replicas of which one is down.
+pub const PARTNERS: usize = 5;
+
 /// The largest hole that header repair reads: several times the default maximum batch size.
 pub const REPAIR_BYTES: u64 = 4 << 20;
 

@@ -27,3 +27,6 @@ Topics []DescribeLogEndsTopicResult 0+
     LogEndOffset int64 0+ = -1
     LastEpoch int32 0+ = -1
     UnconfirmedFrom int64 0+ = -1
+    PartnersEpoch int32 0+ = -1
+    PartnersFrom int64 0+ = -1
+    Partners []int32 0+

@@ -10,6 +10,8 @@
 //! Invariants
 //! - A replica whose end is in doubt leads only after a witness, or every replica, has responded.
 //!   Only a [`Waiver`] ends that wait.
+//! - It never waits for a replica that cannot have the missing offsets, as the [`Partners`] of the
+//!   others show. Leaving the ISR and the ELR shows nothing of that kind.
 //! - It also waits for every replica before it gives up an offset that one of them had durably,
 //!   and has lost. Such a disk is faulty, and that of a witness may be too. A fault that
 //!   prevents a comparison counts as such a loss.
@@ -24,17 +26,24 @@
 
 use std::ops::Range;
 
+pub use ottla_log::inventory::Partners;
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 
 /// An elected replica, and what it knows about the others.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
+    /// Its node.
+    pub node: NodeId,
     /// Its log end offset.
     pub end: Offset,
     /// The highest high watermark that it has seen, its own included.
     pub committed: Offset,
     /// See [`ottla_log::Log::unconfirmed_end`].
     pub unconfirmed_end: Option<Offset>,
+    /// Its partners, if it has excluded a replica.
+    pub partners: Option<Partners>,
+    /// The leader epoch of the last record before its first hole or its end, or `NONE`.
+    pub intact_epoch: LeaderEpoch,
     /// Its holes, in order.
     pub holes: &'a [Range<Offset>],
     /// See [`ottla_log::Log::guessed_holes`].
@@ -97,6 +106,8 @@ pub struct PeerLog {
     pub high_watermark: Offset,
     /// Its own [`Candidate::unconfirmed_end`].
     pub unconfirmed_end: Option<Offset>,
+    /// Its own [`Candidate::partners`].
+    pub partners: Option<Partners>,
     /// The first offset in a hole of the candidate at which the search has found a record of
     /// another leader epoch in this log. A guessed epoch does not count.
     pub diverges_at: Option<Offset>,
@@ -157,12 +168,12 @@ impl Candidate<'_> {
         if self.has_peer(PeerState::Expected) {
             return Step::Wait;
         }
-        let lacks_evidence = self.unconfirmed_end.is_some() && self.witness_end().is_none();
-        if lacks_evidence && self.can_wait() {
-            return Step::WaitForSilent;
-        }
         let step = self.resolve_holes().or_else(|| self.complete());
         let step = step.unwrap_or_else(|| self.conclude());
+        let lacks_evidence = self.unconfirmed_end.is_some() && self.witness_end().is_none();
+        if lacks_evidence && self.waits_for(self.decided_from(step)) {
+            return Step::WaitForSilent;
+        }
         let first_given_up = match step {
             // A witness supplies its own records again.
             Step::Truncate(end) => self.witness_end().map_or(end, |it| it.max(end)),
@@ -170,7 +181,7 @@ impl Candidate<'_> {
             _ => return step,
         };
         let has_faulty_disk = self.is_lost(first_given_up) || self.is_incomparable();
-        match has_faulty_disk && self.can_wait() {
+        match has_faulty_disk && self.waits_for(first_given_up) {
             true => Step::WaitForSilent,
             false => step,
         }
@@ -181,9 +192,50 @@ impl Candidate<'_> {
         !self.guessed_holes.is_empty() || self.logs().any(|(_, log)| log.supply == Supply::Hidden)
     }
 
-    /// Whether a replica may still respond, and nobody has chosen to do without it.
-    fn can_wait(&self) -> bool {
-        self.has_peer(PeerState::Silent) && self.waiver == Waiver::None
+    /// The first offset at which a step would rule out the record of a silent replica.
+    fn decided_from(&self, step: Step) -> Offset {
+        let is_eligible = |node| {
+            self.peers
+                .iter()
+                .any(|it| it.node == node && it.is_eligible)
+        };
+        match step {
+            Step::Truncate(end) => end,
+            // A hole's own records displace no committed one, nor do those of an eligible replica.
+            Step::Search => Offset(i64::MAX),
+            Step::Fetch(node) if is_eligible(node) => Offset(i64::MAX),
+            _ => self.end,
+        }
+    }
+
+    /// Whether a silent replica may have the record at `offset`, and no waiver applies.
+    fn waits_for(&self, offset: Offset) -> bool {
+        let may_have_it = self.silent_end().is_none_or(|it| offset < it);
+        self.has_peer(PeerState::Silent) && self.waiver == Waiver::None && may_have_it
+    }
+
+    /// An offset from which no silent replica has a record that this one has had, if the partners
+    /// show one. A record travels only between partners, so it stays within a group in which every
+    /// member has responded, and has no partner outside.
+    fn silent_end(&self) -> Option<Offset> {
+        let mut unvisited = vec![self.partners?];
+        let mut group = vec![self.node];
+        let mut end = Offset(0);
+        while let Some(partners) = unvisited.pop() {
+            if self.intact_epoch < partners.epoch() {
+                // The missing records may be from an epoch that these partners do not cover.
+                return None;
+            }
+            end = end.max(partners.start());
+            for node in partners.nodes() {
+                if !group.contains(&node) {
+                    let (_, log) = self.logs().find(|(peer, _)| peer.node == node)?;
+                    unvisited.push(log.partners?);
+                    group.push(node);
+                }
+            }
+        }
+        Some(end)
     }
 
     fn has_peer(&self, state: PeerState) -> bool {
@@ -337,6 +389,7 @@ fn is_complete(log: &PeerLog) -> bool {
 mod tests {
     use super::*;
 
+    const OWN: NodeId = NodeId(0);
     const A: NodeId = NodeId(1);
     const B: NodeId = NodeId(2);
 
@@ -347,6 +400,7 @@ mod tests {
             epoch: LeaderEpoch(1),
             high_watermark: Offset(0),
             unconfirmed_end: None,
+            partners: None,
             diverges_at: None,
             supply: Supply::Possible,
         }
@@ -364,9 +418,12 @@ mod tests {
     /// A candidate that has truncated a bad tail at offset 5, beyond its inventory.
     fn in_doubt(peers: &[Peer]) -> Candidate<'_> {
         Candidate {
+            node: OWN,
             end: Offset(5),
             committed: Offset(0),
             unconfirmed_end: Some(Offset(2)),
+            partners: None,
+            intact_epoch: LeaderEpoch(1),
             holes: &[],
             guessed_holes: &[],
             has_searched: true,
@@ -399,6 +456,36 @@ mod tests {
         short.high_watermark = Offset(4);
         peers[0].state = PeerState::Log(short);
         assert_eq!(in_doubt(&peers).next_step(), Step::WaitForSilent);
+    }
+
+    #[test]
+    fn candidate_waits_only_for_a_replica_that_can_have_the_missing_offsets() {
+        let step = |own, others, holes: &[Range<Offset>]| {
+            let mut torn = log(5);
+            torn.unconfirmed_end = Some(Offset(2));
+            torn.partners = others;
+            let mut peers = outdated(torn, log(0));
+            peers[1].state = PeerState::Silent;
+            let mut candidate = in_doubt(&peers);
+            candidate.partners = own;
+            candidate.holes = holes;
+            candidate.next_step()
+        };
+        let only = |node, start| Partners::new(LeaderEpoch(1), Offset(start), [node]);
+        assert_eq!(step(only(A, 5), only(OWN, 3), &[]), Step::Lead);
+        let relays = Partners::new(LeaderEpoch(1), Offset(0), [OWN, B]);
+        let later = Partners::new(LeaderEpoch(2), Offset(0), [OWN]);
+        for others in [None, only(OWN, 6), relays, later] {
+            assert_eq!(step(only(A, 5), others, &[]), Step::WaitForSilent);
+        }
+        // A reassignment has removed node 9, which may have passed records on.
+        for own in [None, only(A, 6), only(B, 0), only(NodeId(9), 0)] {
+            assert_eq!(step(own, only(OWN, 3), &[]), Step::WaitForSilent);
+        }
+        let holes = [Offset(3)..Offset(4)];
+        let truncate = Step::Truncate(Offset(3));
+        assert_eq!(step(only(A, 3), only(OWN, 3), &holes), truncate);
+        assert_eq!(step(only(A, 4), only(OWN, 3), &holes), Step::WaitForSilent);
     }
 
     #[test]

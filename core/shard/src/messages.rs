@@ -16,6 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_coordinator as group;
 use ottla_coordinator::{share, transaction};
+use ottla_log::inventory::Partners;
 pub use ottla_log::{
     BatchRange, EndTransaction, Extracted, ExtractedRecord, ProducerEntry, RangeRead, Selection,
     UnknownOutcome,
@@ -395,6 +396,8 @@ pub struct Fetched {
     pub erased_offset: Option<Offset>,
     /// After a [`LOG_END_PROBE`], the other log's [`ottla_log::Log::unconfirmed_end`].
     pub unconfirmed_end: Option<Offset>,
+    /// After a [`LOG_END_PROBE`], the other replica's partners.
+    pub partners: Option<Partners>,
     /// Record batches. The last one may be incomplete.
     pub records: Bytes,
 }
@@ -549,6 +552,8 @@ pub struct LogEnd {
     pub last_epoch: LeaderEpoch,
     /// See [`ottla_log::Log::unconfirmed_end`].
     pub unconfirmed_end: Option<Offset>,
+    /// The replica's partners, if it has excluded a node.
+    pub partners: Option<Partners>,
 }
 
 /// A replica that this node has found corrupt or lost.

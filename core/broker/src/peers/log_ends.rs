@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ottla_channel::Failure;
+use ottla_log::inventory::Partners;
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::messages::describe_log_ends_request::{
     DescribeLogEndsPartition, DescribeLogEndsTopic,
@@ -55,6 +56,7 @@ pub(super) fn read_result(
         log_end: Offset(-1),
         erased_offset: None,
         unconfirmed_end: None,
+        partners: None,
         records: Bytes::new(),
     });
     let mut fetched = Vec::from_iter(unsupported);
@@ -78,6 +80,14 @@ pub(super) fn read_result(
         part.high_watermark = Offset(log.high_watermark);
         part.log_start = Offset(log.log_start_offset);
         part.unconfirmed_end = (0 <= log.unconfirmed_from).then_some(Offset(log.unconfirmed_from));
+        if 0 <= log.partners_from {
+            let nodes = log.partners.iter().copied().map(NodeId);
+            part.partners = Partners::new(
+                LeaderEpoch(log.partners_epoch),
+                Offset(log.partners_from),
+                nodes,
+            );
+        }
     }
     Some(fetched)
 }
@@ -128,6 +138,15 @@ mod tests {
             |it: &DescribeLogEndsResponse| Ok((0, data(|w| it.encode(w, 0)).expect("valid")));
         let end = Some((LeaderEpoch(1), Offset(5)));
         assert_eq!(read(encode(&response)), Some((None, end, Some(Offset(0)))));
+        let partners =
+            |it: &DescribeLogEndsResponse| read_result(&round, encode(it))?.pop()?.partners;
+        assert_eq!(partners(&response), None);
+        let log = &mut response.topics[0].partitions[0];
+        (log.partners_epoch, log.partners_from, log.partners) = (1, 4, vec![1]);
+        assert_eq!(
+            partners(&response),
+            Partners::new(LeaderEpoch(1), Offset(4), [NodeId(1)])
+        );
         response.topics[0].partitions.clear();
         assert_eq!(read(encode(&response)), None);
     }

@@ -203,6 +203,7 @@ mod tests {
                 log_end: Offset(-1),
                 erased_offset: Some(Offset(0)),
                 unconfirmed_end: None,
+                partners: None,
                 records: Bytes::from_static(b"all that fits"),
             };
             firsts.push(first.partition.index);

@@ -121,6 +121,7 @@ pub(super) fn read_response(
                 log_end: Offset(-1),
                 erased_offset: (0 <= part.erased_offset).then_some(Offset(part.erased_offset)),
                 unconfirmed_end: None,
+                partners: None,
                 records: match part.records {
                     Some(Records::Bytes(bytes)) => body.slice_ref(bytes),
                     _ => Bytes::new(),

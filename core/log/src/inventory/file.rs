@@ -11,10 +11,10 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
-use ottla_machine::{LeaderEpoch, Offset};
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_record::crc32c;
 
-use super::{Inventory, ListedSegment};
+use super::{Inventory, ListedSegment, Partners};
 use crate::checkpoint::BadCheckpoint;
 
 /// The file's name.
@@ -57,6 +57,8 @@ pub struct InventoryEntry {
     pub log_start: Offset,
     /// The offset below which the log is compacted.
     pub cleaned: Offset,
+    /// Its partners, if it has excluded a node.
+    pub partners: Option<Partners>,
     /// The log's durable data.
     pub log: Inventory,
 }
@@ -159,6 +161,17 @@ fn put_entry(out: &mut Vec<u8>, entry: &InventoryEntry) {
         out.put_i32(epoch.0);
         out.put_i64(start.0);
     });
+    put_partners(out, entry.partners);
+}
+
+fn put_partners(out: &mut Vec<u8>, partners: Option<Partners>) {
+    out.put_u8(partners.is_some().into());
+    if let Some(partners) = partners {
+        out.put_i32(partners.epoch().0);
+        out.put_i64(partners.start().0);
+        let nodes = Vec::from_iter(partners.nodes());
+        put_list(out, nodes.into_iter(), |out, node| out.put_i32(node.0));
+    }
 }
 
 fn put_list<T>(
@@ -207,11 +220,16 @@ fn take_entry(rest: &mut &[u8], version: Version) -> Option<InventoryEntry> {
     })?;
     let durable = epochs.iter().take_while(|(_, start)| *start < end).count();
     let later_epochs = epochs.split_off(durable);
+    let partners = match version {
+        Version::Old => None,
+        Version::Current => take_partners(rest)?,
+    };
     Some(InventoryEntry {
         topic_id,
         high_watermark,
         log_start,
         cleaned,
+        partners,
         log: Inventory {
             end,
             segments,
@@ -220,6 +238,16 @@ fn take_entry(rest: &mut &[u8], version: Version) -> Option<InventoryEntry> {
             unchained_to,
         },
     })
+}
+
+fn take_partners(rest: &mut &[u8]) -> Option<Option<Partners>> {
+    if rest.try_get_u8().ok()? == 0 {
+        return Some(None);
+    }
+    let epoch = LeaderEpoch(rest.try_get_i32().ok()?);
+    let start = take_offset(rest)?;
+    let nodes = take_list(rest, |rest| rest.try_get_i32().ok().map(NodeId))?;
+    Some(Partners::new(epoch, start, nodes))
 }
 
 fn take_segment(rest: &mut &[u8]) -> Option<ListedSegment> {
@@ -255,6 +283,7 @@ mod tests {
             high_watermark: Offset(70),
             log_start: Offset(5),
             cleaned: Offset(3),
+            partners: Partners::new(LeaderEpoch(2), Offset(60), [NodeId(2)]),
             log: Inventory {
                 end: Offset(80),
                 segments: vec![ListedSegment {

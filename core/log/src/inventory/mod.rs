@@ -16,6 +16,7 @@
 //!   inventory lists its first segment. No predecessor shows the loss of that one.
 
 mod file;
+mod partners;
 
 use ottla_machine::{Emit, LeaderEpoch, Offset};
 
@@ -24,6 +25,7 @@ use crate::segments::Segment;
 use crate::{Log, LogPhase};
 
 pub use file::{FILE, InventoryEntry, InventoryFile};
+pub use partners::Partners;
 
 /// The durable data of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -95,6 +95,12 @@ pub struct DescribeLogEndsPartitionResult {
     pub last_epoch: i32,
     /// All versions.
     pub unconfirmed_from: i64,
+    /// All versions.
+    pub partners_epoch: i32,
+    /// All versions.
+    pub partners_from: i64,
+    /// All versions.
+    pub partners: Vec<i32>,
 }
 
 impl Default for DescribeLogEndsPartitionResult {
@@ -107,14 +113,17 @@ impl Default for DescribeLogEndsPartitionResult {
             log_end_offset: -1,
             last_epoch: -1,
             unconfirmed_from: -1,
+            partners_epoch: -1,
+            partners_from: -1,
+            partners: Vec::new(),
         }
     }
 }
 
 impl Element<'_> for DescribeLogEndsPartitionResult {
-    const LEAST: usize = 43;
+    const LEAST: usize = 56;
 
-    fn read(r: &mut Reader<'_>, _flexible: bool, _version: i16) -> Result<Self, DecodeError> {
+    fn read(r: &mut Reader<'_>, _flexible: bool, version: i16) -> Result<Self, DecodeError> {
         let mut it = Self::default();
         it.partition_index = r.i32()?;
         it.error_code = r.i16()?;
@@ -123,11 +132,14 @@ impl Element<'_> for DescribeLogEndsPartitionResult {
         it.log_end_offset = r.i64()?;
         it.last_epoch = r.i32()?;
         it.unconfirmed_from = r.i64()?;
+        it.partners_epoch = r.i32()?;
+        it.partners_from = r.i64()?;
+        it.partners = r.array(true, version)?;
         r.skip_tags()?;
         Ok(it)
     }
 
-    fn write(&self, w: &mut Writer, _flexible: bool, _version: i16) -> Result<(), EncodeError> {
+    fn write(&self, w: &mut Writer, _flexible: bool, version: i16) -> Result<(), EncodeError> {
         w.i32(self.partition_index);
         w.i16(self.error_code);
         w.i64(self.log_start_offset);
@@ -135,6 +147,9 @@ impl Element<'_> for DescribeLogEndsPartitionResult {
         w.i64(self.log_end_offset);
         w.i32(self.last_epoch);
         w.i64(self.unconfirmed_from);
+        w.i32(self.partners_epoch);
+        w.i64(self.partners_from);
+        w.array(&self.partners, true, version)?;
         w.tags();
         Ok(())
     }

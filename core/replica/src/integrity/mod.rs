@@ -45,10 +45,10 @@ mod holes;
 mod tests;
 mod trust;
 
-use ottla_machine::{NodeId, Offset};
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::RepairStatus;
 
-use crate::succession::{Peer, PeerState, Step, Waiver};
+use crate::succession::{Partners, Peer, PeerState, Step, Waiver};
 use attempt::{Attempt, Search};
 pub use attempt::{AttemptReport, Remainder};
 use holes::{Failure, Holes, Prospect};
@@ -318,9 +318,58 @@ impl Integrity {
         !self.has_holes() || self.has_failed_repair() && !has_uncommitted_holes
     }
 
+    /// The ISR with which a leader makes way for a follower that cannot pass its hole. An eligible
+    /// follower has all committed records, so the records from that hole on are not committed.
+    pub fn successors(
+        &self,
+        in_sync_followers: Vec<NodeId>,
+        elr: &[NodeId],
+        is_blocked: impl Fn(&NodeId) -> bool,
+    ) -> Option<Vec<NodeId>> {
+        if !self.has_failed_repair() {
+            return None;
+        }
+        match in_sync_followers.is_empty() {
+            true => Some(vec![elr.iter().copied().find(is_blocked)?]),
+            false => (in_sync_followers.iter().any(is_blocked)).then_some(in_sync_followers),
+        }
+    }
+
+    /// The partners to store in place of the `old` ones, in this leader epoch and with this log end
+    /// offset. A replica among the `others` is absent if its broker is down.
+    pub fn partners(
+        &self,
+        view: View,
+        old: Option<Partners>,
+        (epoch, end): (LeaderEpoch, Offset),
+        others: impl Iterator<Item = NodeId> + Clone,
+        is_absent: impl Fn(NodeId) -> bool,
+    ) -> Option<Partners> {
+        // A replica that may have lost records needs its old claim, and cannot make a new one.
+        let knows_end =
+            self.may_lead() && !view.has_unconfirmed_end && view.role != Role::OutOfSync;
+        let is_excluded = |it: &NodeId| is_absent(*it) && (knows_end || !Partners::admit(old, *it));
+        if !others.clone().any(|it| is_excluded(&it)) {
+            return None;
+        }
+        let admitted = others.filter(|it| !is_excluded(it));
+        let drops_none = |old: Partners| old.nodes().all(|it| admitted.clone().any(|n| n == it));
+        match old {
+            Some(old) if drops_none(old) => Partners::new(old.epoch(), old.start(), admitted),
+            _ if knows_end => Partners::new(epoch, end, admitted),
+            // A reassignment has removed a partner, which may have passed records on.
+            _ => None,
+        }
+    }
+
     /// Whether the log had holes when it was last checked.
     pub fn has_holes(&self) -> bool {
         self.holes != Holes::None
+    }
+
+    /// Whether it has the result of an attempt that has tried all known holes.
+    pub fn has_search(&self) -> bool {
+        self.search.is_some()
     }
 
     /// Whether a log with holes needs another attempt.
@@ -412,6 +461,6 @@ impl Integrity {
 
     /// Whether the only replica has searched its own bytes for all holes.
     fn has_nothing_to_try(&self, view: View) -> bool {
-        !view.is_replicated && self.search.is_some()
+        !view.is_replicated && self.has_search()
     }
 }

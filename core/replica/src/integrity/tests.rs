@@ -1,7 +1,5 @@
 //! Tests of the transitions and decisions of [`Integrity`].
 
-use ottla_machine::LeaderEpoch;
-
 use super::*;
 use crate::succession::{PeerLog, Supply};
 
@@ -60,6 +58,7 @@ fn responding(node: NodeId) -> Peer {
             epoch: LeaderEpoch(1),
             high_watermark: Offset(0),
             unconfirmed_end: None,
+            partners: None,
             diverges_at: None,
             supply: Supply::Possible,
         }),
@@ -254,4 +253,26 @@ fn check_rejects_a_waiting_follower() {
     let mut integrity = Integrity::default();
     integrity.on_step(Step::WaitForSilent);
     integrity.check(view(Role::InSync, true));
+}
+
+#[test]
+fn replica_in_doubt_readmits_partners_but_excludes_none() {
+    let mut confirmed = Integrity::default();
+    confirmed.on_role(view(Role::InSync, false));
+    let next = |integrity: &Integrity, old, absent: &[NodeId]| {
+        let now = (LeaderEpoch(4), Offset(9));
+        let is_absent = |it| absent.contains(&it);
+        integrity.partners(ELECTED, old, now, [A, B].into_iter(), is_absent)
+    };
+    let earlier = |nodes: &[NodeId]| Partners::new(LeaderEpoch(1), Offset(2), nodes.to_vec());
+    let current = |nodes: &[NodeId]| Partners::new(LeaderEpoch(4), Offset(9), nodes.to_vec());
+    assert_eq!(next(&confirmed, None, &[B]), current(&[A]));
+    assert_eq!(next(&confirmed, earlier(&[A]), &[B]), earlier(&[A]));
+    assert_eq!(next(&confirmed, earlier(&[A]), &[A, B]), current(&[]));
+    assert_eq!(next(&confirmed, earlier(&[A]), &[]), None);
+    let in_doubt = Integrity::default();
+    assert_eq!(next(&in_doubt, None, &[B]), None);
+    assert_eq!(next(&in_doubt, earlier(&[A]), &[A, B]), earlier(&[A]));
+    assert_eq!(next(&in_doubt, earlier(&[]), &[B]), earlier(&[A]));
+    assert_eq!(next(&in_doubt, earlier(&[A, NodeId(9)]), &[B]), None);
 }

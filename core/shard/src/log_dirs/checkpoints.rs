@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ottla_log::checkpoint::{Offsets, RECOVERY_POINTS, parse_offsets, print_offsets};
-use ottla_log::inventory::{self, InventoryEntry, InventoryFile, Pins};
+use ottla_log::inventory::{self, InventoryEntry, InventoryFile, Partners, Pins};
 use ottla_log::{Progress, Rewrite};
 use ottla_machine::{Dir, DiskOp, DiskOutput, Emit, Fault, Name, Offset, Spend, WallMs, sometimes};
 use ottla_metadata::METADATA_TOPIC;
@@ -304,6 +304,11 @@ impl Checkpoints {
     /// The offset up to which the last durable save of the inventory has listed a replica.
     pub fn listed_end(&self, key: &CheckpointKey) -> Offset {
         self.inventory.listed_end(key)
+    }
+
+    /// Whether every stored inventory has these partners for a replica.
+    pub fn has_stored_partners(&self, key: &CheckpointKey, partners: Option<Partners>) -> bool {
+        self.inventory.has_stored_partners(key, partners)
     }
 
     /// The segments and the end of a replica that a stored file may list.

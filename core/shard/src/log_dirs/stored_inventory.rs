@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_log::inventory::{InventoryEntry, InventoryFile, Pins};
+use ottla_log::inventory::{InventoryEntry, InventoryFile, Partners, Pins};
 use ottla_machine::{CollectBTree, Offset};
 use ottla_record::crc32c;
 
@@ -44,6 +44,15 @@ struct StoredPins {
     /// The entry's flushed offset in this process's last durable save, and in its last printed one.
     durable_end: Offset,
     printed_end: Offset,
+    /// How far the last change of the entry's partners has come.
+    partners: Change,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    Unprinted,
+    Printed,
+    Durable,
 }
 
 impl StoredPins {
@@ -53,6 +62,7 @@ impl StoredPins {
             since_printed: pins,
             durable_end: Offset(0),
             printed_end: Offset(0),
+            partners: Change::Durable,
         }
     }
 }
@@ -131,6 +141,9 @@ impl StoredInventory {
             // The next process would write below the old end before it has replaced the file.
             self.appended = None;
         }
+        if entry.partners != old.partners {
+            stored.partners = Change::Unprinted;
+        }
         let has_changed = *old != entry;
         if has_changed {
             self.unprinted.insert(key.clone());
@@ -163,6 +176,13 @@ impl StoredInventory {
         self.pins.get(key).map_or(Offset(0), |it| it.durable_end)
     }
 
+    /// Whether a crash would find no other partners in the entry of a replica.
+    pub fn has_stored_partners(&self, key: &CheckpointKey, partners: Option<Partners>) -> bool {
+        let is_durable = |it: &StoredPins| it.partners == Change::Durable;
+        self.pins.get(key).is_some_and(is_durable)
+            && self.entry(key).is_some_and(|it| it.partners == partners)
+    }
+
     /// Serializes the file for a save that replaces it.
     pub fn print(&mut self) -> Vec<u8> {
         let bytes = self.file.print();
@@ -192,6 +212,9 @@ impl StoredInventory {
             let stored = self.pins.get_mut(&key).expect("every entry has its pins");
             stored.since_printed = log.pins();
             stored.printed_end = log.end;
+            if stored.partners == Change::Unprinted {
+                stored.partners = Change::Printed;
+            }
             self.printed.insert(key);
         }
     }
@@ -203,6 +226,9 @@ impl StoredInventory {
             let stored = self.pins.get_mut(&key).expect("every entry has its pins");
             stored.since_durable = stored.since_printed;
             stored.durable_end = stored.printed_end;
+            if stored.partners == Change::Printed {
+                stored.partners = Change::Durable;
+            }
         }
     }
 

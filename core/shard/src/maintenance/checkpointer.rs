@@ -195,13 +195,16 @@ impl Checkpointer {
             return SaveOutcome::Pending;
         }
         let is_here = |slot: &u32| partitions.get(*slot).is_some_and(|it| it.dir == at);
-        let deletes = |slot: &u32| {
-            let log = partitions.get(*slot).and_then(Partition::open_log);
+        // A full disk must keep neither a deletion nor a returning replica waiting.
+        let is_urgent = |partition: &Partition| {
+            let log = partition.open_log();
             log.is_some_and(|it| it.frees_space_after_inventory())
+                || partition.partners.awaits_save()
         };
         let mut waiting = self.pinned.iter().chain(&self.deletions);
-        let frees_space = waiting.any(|it| is_here(it) && deletes(it));
-        let outcome = match dir.checkpoints.on_done(done, frees_space, operations, fx) {
+        let uses_spare =
+            waiting.any(|it| is_here(it) && partitions.get(*it).is_some_and(is_urgent));
+        let outcome = match dir.checkpoints.on_done(done, uses_spare, operations, fx) {
             None => return SaveOutcome::Pending,
             Some(Ok(())) => SaveOutcome::Durable,
             Some(Err(Fault::Broken)) => return SaveOutcome::DiskFailed,

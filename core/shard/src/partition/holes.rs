@@ -65,21 +65,17 @@ impl Partition {
         log.needs_replay() || !self.integrity.may_join_isr(self.has_uncommitted_holes())
     }
 
-    /// The ISR with which a leader makes way for a follower that cannot pass its hole. An eligible
-    /// follower has all committed records, so the records from that hole on are not committed.
+    /// The ISR with which a leader makes way for a follower that cannot pass its hole.
     pub fn isr_without_blocked_leader(&self) -> Option<Vec<NodeId>> {
         let leader = self.replica()?.leader();
-        let leader = leader.filter(|_| self.integrity.has_failed_repair())?;
+        let leader = leader.filter(|_| self.integrity.has_holes())?;
         let is_blocked = |node: &NodeId| {
             let from = leader.fetch_offset(*node);
             from.is_some_and(|from| self.uncommitted_holes().any(|it| it.contains(&from)))
         };
         let mut others = self.metadata.isr.clone();
         others.retain(|it| *it != self.node);
-        match others.is_empty() {
-            true => Some(vec![self.metadata.elr.iter().copied().find(is_blocked)?]),
-            false => others.iter().any(is_blocked).then_some(others),
-        }
+        (self.integrity).successors(others, &self.metadata.elr, is_blocked)
     }
 
     /// A proposal in which no member joins, so that the request's own broker epoch suffices.

@@ -33,6 +33,7 @@ mod holes;
 mod idle_followers;
 mod offsets;
 mod opening;
+mod partners;
 pub(crate) mod placement;
 pub(crate) mod query;
 pub(crate) mod read;
@@ -72,6 +73,7 @@ use directory::DirectoryCheck;
 use history::MetadataHistory;
 use offsets::RecordedOffsets;
 use opening::Opening;
+use partners::PartnerState;
 use query::PendingQuery;
 use reopening::Reopening;
 use schedule::Schedule;
@@ -142,6 +144,7 @@ pub(crate) struct Partition {
     pub is_scrubbed: bool,
     pub store: StoreComparison,
     pub recorded: RecordedOffsets,
+    pub partners: PartnerState,
     pub appends: AppendQueue,
     /// Transactions that are about to start here.
     pub verifications: Verifications,
@@ -185,6 +188,7 @@ impl Partition {
             is_scrubbed: false,
             store: StoreComparison::default(),
             recorded: RecordedOffsets::default(),
+            partners: PartnerState::default(),
             appends: AppendQueue::default(),
             verifications: Verifications::default(),
             unflushed: Unflushed::default(),

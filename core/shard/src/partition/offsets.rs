@@ -68,6 +68,7 @@ impl Partition {
             high_watermark: replica.high_watermark(),
             log_start: log.recorded_start(),
             cleaned: log.cleaned(),
+            partners: self.partners.current(),
             log: log.inventory(),
         };
         let recovery_point = log.recovery_point();
@@ -117,6 +118,7 @@ impl Partition {
     /// its first segment, or without the segments that it deletes or compacts.
     pub fn awaits_inventory(&self) -> bool {
         self.replica().is_some_and(|it| it.log().awaits_inventory())
+            || self.partners.awaits_save() && self.is_open()
     }
 
     /// Whether recovery would discard the last committed batch, because it follows a gap that the
@@ -157,6 +159,7 @@ impl Partition {
     pub fn unpin(&mut self, dirs: &LogDirs, fx: &mut ShardEffects) {
         let dir = &dirs[self.dir];
         if self.is_open() && !dir.offline {
+            self.admit_saved_partners(&dir.checkpoints);
             let pins = dir.checkpoints.pins(&self.key());
             let replica = self.replica_mut().expect("an open partition has a log");
             replica.log_mut().unpin(pins, fx);

@@ -83,6 +83,12 @@ impl QueryEvaluator<'_> {
         let source = source_for(partition, read);
         validate_reader(partition, replica, source, read.current_leader_epoch)?;
         require_complete(partition, replica, read)?;
+        // A repair only restores records that its replica has had.
+        if let Isolation::Replica(by) = read.isolation
+            && !is_repair(read)
+        {
+            require_partner(partition, by.node)?;
+        }
         let log = replica.log();
         let mut answer = self.empty_response(replica, read);
         if answer.preferred.is_some() {
@@ -293,12 +299,15 @@ impl QueryEvaluator<'_> {
             // The shard handles these after evaluation.
             Query::StateOutcome { .. } | Query::AcceptLoss => Ok(Answer::Accepted),
             Query::LogEnd {
+                by,
                 current_leader_epoch,
                 ..
             } => {
                 let source = Source::Nearest(None);
                 validate_reader(partition, replica, source, current_leader_epoch)?;
-                Ok(Answer::LogEnd(log_end(replica)))
+                // A candidate would otherwise lead without the records that it cannot fetch yet.
+                require_partner(partition, by)?;
+                Ok(Answer::LogEnd(log_end(partition, replica)))
             }
             Query::DeleteRecords { before } => delete_records(partition, replica, before, pending),
             Query::ListOffset {
@@ -463,7 +472,7 @@ fn require_replaceable(replica: &Replica, read: &Read) -> Result<(), ErrorCode> 
     }
 }
 
-fn log_end(replica: &Replica) -> LogEnd {
+fn log_end(partition: &Partition, replica: &Replica) -> LogEnd {
     let log = replica.log();
     let end = log.written();
     LogEnd {
@@ -472,6 +481,15 @@ fn log_end(replica: &Replica) -> LogEnd {
         end,
         last_epoch: log.epoch_at(end.plus(-1)),
         unconfirmed_end: log.unconfirmed_end(),
+        partners: partition.partners.current(),
+    }
+}
+
+/// Rejects a replica that a stored inventory excludes. Brokers retry this error without a warning.
+fn require_partner(partition: &Partition, node: NodeId) -> Result<(), ErrorCode> {
+    match partition.partners.admits(node) {
+        true => Ok(()),
+        false => Err(ErrorCode::UnknownLeaderEpoch),
     }
 }
 

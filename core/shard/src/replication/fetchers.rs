@@ -336,9 +336,12 @@ impl Fetchers {
             }
             let changed = fetcher.changed.take_keys();
             for &slot in &changed {
-                let waits = |it: &Partition| it.has_unlisted_gap(&dirs[it.dir]);
-                if partitions.get(slot).is_some_and(waits) && !fetcher.delayed.has(slot) {
-                    sometimes!(fx, "a follower waited for the inventory to list a gap");
+                let Some(partition) = partitions.get(slot) else {
+                    continue;
+                };
+                let has_gap = partition.has_unlisted_gap(&dirs[partition.dir]);
+                if (has_gap || !partition.partners.admits(leader)) && !fetcher.delayed.has(slot) {
+                    sometimes!(fx, "a follower waited for the inventory to list a gap", if has_gap);
                     fetcher.delay(slot, now.mono.after_ms(limits::REPLICATION_BACKOFF_MS));
                     has_delayed = true;
                 }

@@ -169,6 +169,7 @@ impl Shard {
             return self.partitions.mark_dirty(slot);
         }
         partition.reopening.finish();
+        partition.load_partners(&self.dirs);
         partition.opening.on_opened();
         let start = partition.replica().map(|it| it.log().start_offset());
         partition.recorded.on_opened(start.unwrap_or_default());

@@ -230,6 +230,10 @@ impl Shard {
         log_start: Offset,
         fx: &mut ShardEffects,
     ) {
+        if !self.partitions[slot].partners.admits(node) {
+            // No other event tells the partition that a broker has returned.
+            self.partitions.mark_dirty(slot);
+        }
         let partition = &self.partitions[slot];
         if partition.integrity.has_missed(node) {
             self.repairs.hurry(now, partition.id, &mut self.timers);

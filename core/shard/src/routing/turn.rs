@@ -222,6 +222,9 @@ impl Shard {
         cleaner::issue_job(slot, &mut self.partitions, &mut self.operations, fx);
         self.advance(now, slot, fx);
         self.replay_if_needed(now, slot, fx);
+        if let Some(image) = self.metadata.image() {
+            self.partitions.review_partners(slot, image);
+        }
         self.compare(now, slot, fx);
         self.audit(now, slot, fx);
         self.checkpointer

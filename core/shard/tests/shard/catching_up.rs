@@ -48,6 +48,7 @@ fn respond(world: &mut World, round: &FetchRound, change: impl Fn(&mut Fetched))
             log_end: Offset(-1),
             erased_offset: Some(Offset(0)),
             unconfirmed_end: None,
+            partners: None,
             records: Bytes::new(),
         };
         change(&mut fetched);

@@ -58,6 +58,7 @@ fn replicate(world: &mut World, batches: &[Bytes], end: i64) {
         log_end: Offset(-1),
         erased_offset: Some(Offset(0)),
         unconfirmed_end: None,
+        partners: None,
         records: batches.concat().into(),
     };
     let fetched = Some(vec![fetched]);

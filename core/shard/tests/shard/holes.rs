@@ -113,6 +113,7 @@ pub fn compare(replica: &Replica, wanted: &FetchPosition) -> Fetched {
         log_end: Offset(-1),
         erased_offset: Some(Offset(0)),
         unconfirmed_end: None,
+        partners: None,
         records: batch.cloned().unwrap_or_default(),
     }
 }

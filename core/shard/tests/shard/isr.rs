@@ -1,6 +1,7 @@
 //! The ISR changes that this node proposes as leader.
 
 use ottla_media::Media;
+use ottla_protocol::ErrorCode;
 use ottla_shard::{IsrOutcome, ShardCommand};
 
 use crate::cluster::Cluster;
@@ -123,7 +124,8 @@ fn stopping_broker_is_not_waited_for() {
     world.cluster.topic_on("t", 1, 1, &[1, 2, 3], &[1, 2]);
     world.cluster.stops(3);
     let mut world = world.up();
-    world.answer_read(replicating(3, 0)).expect("an answer");
+    let response = world.answer_read(replicating(3, 0));
+    assert_eq!(response.err(), Some(ErrorCode::UnknownLeaderEpoch));
     assert_eq!(world.wishes, []);
     let ticket = world.produce(1, 0, -1, "for two");
     world.run();

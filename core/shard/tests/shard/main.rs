@@ -33,6 +33,7 @@ mod inventory;
 mod isr;
 mod lifecycle;
 mod log_start;
+mod partners;
 mod produce_and_fetch;
 mod readers;
 mod refused_truncations;

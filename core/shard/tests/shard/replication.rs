@@ -121,6 +121,7 @@ pub(crate) fn answer(world: &mut World, from: i64, change: impl FnOnce(&mut Fetc
         log_end: Offset(-1),
         erased_offset: Some(Offset(0)),
         unconfirmed_end: None,
+        partners: None,
         records: Bytes::new(),
     };
     change(&mut fetched);

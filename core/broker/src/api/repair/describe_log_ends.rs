@@ -3,10 +3,12 @@
 //! Returns the end of each replica's log, whether or not it leads. An elected replica compares its
 //! own log with the result, and so does a lost one before it discards its files. The leader epoch
 //! is checked as in a fetch. The request has the sender's log start offset, from which a replica
-//! learns whether it has lost its first segment.
+//! learns whether it has lost its first segment. A node that the stored [`Partners`] exclude gets
+//! UNKNOWN_LEADER_EPOCH.
 //!
 //! Needs ClusterAction on the cluster.
 
+use ottla_log::inventory::Partners;
 use ottla_machine::{NodeId, Now, Offset};
 use ottla_protocol::messages::DescribeLogEndsRequest;
 use ottla_protocol::messages::describe_log_ends_response::{
@@ -76,6 +78,11 @@ fn finish(context: &mut RequestContext, _: Now, pending: PendingRequest<PartResu
                     log_end_offset: log.end.0,
                     last_epoch: log.last_epoch.0,
                     unconfirmed_from: log.unconfirmed_end.map_or(-1, |it| it.0),
+                    partners_epoch: log.partners.map_or(-1, |it| it.epoch().0),
+                    partners_from: log.partners.map_or(-1, |it| it.start().0),
+                    partners: (log.partners.iter().flat_map(Partners::nodes))
+                        .map(|it| it.0)
+                        .collect(),
                 },
                 Ok(other) => unreachable!("{other:?} is no end of a log"),
                 Err(error) => DescribeLogEndsPartitionResult {

@@ -75,6 +75,7 @@ impl Comparison {
         }
         let step = self.next_step(view, log);
         if let Step::Fetch(node) = step
+            && view.partition.partners.admits(node)
             && let Some(peer) = self.peers.get_mut(&node).filter(|it| !it.is_busy)
         {
             peer.is_busy = true;
@@ -119,10 +120,14 @@ impl Comparison {
             });
         }
         let waiver = partition.integrity.waiver(topic_waiver(partition, log));
+        let intact_end = log.holes().next().map_or(log.assigned(), |it| it.start);
         let candidate = Candidate {
+            node: partition.node,
             end: log.assigned(),
             committed: self.progress.committed.max(log.high_watermark()),
             unconfirmed_end: log.unconfirmed_end(),
+            partners: partition.partners.current(),
+            intact_epoch: log.epoch_at(intact_end.plus(-1)),
             holes: &Vec::from_iter(log.holes()),
             guessed_holes: &Vec::from_iter(log.guessed_holes()),
             has_searched: partition.integrity.has_searched(&peers, waiver),

@@ -47,6 +47,7 @@ impl Response {
                 epoch,
                 high_watermark: part.high_watermark,
                 unconfirmed_end: part.unconfirmed_end,
+                partners: part.partners,
                 diverges_at: None,
                 supply: Supply::Possible,
             }),
