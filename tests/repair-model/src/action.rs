@@ -51,8 +51,8 @@ pub enum Action {
     Expand(Node),
     /// A follower in the ISR ends its doubt.
     Confirm(Node),
-    /// The leader leaves the ISR, so that another member leads.
-    Resign,
+    /// The leader proposes this ISR without itself, so that another replica leads.
+    Resign(Nodes),
     /// A follower replaces the leader.
     TakeOver(Node),
     /// The controller moves the leadership to another member of the ISR.
@@ -67,10 +67,18 @@ pub enum Action {
     Fill(Node, u8, Node),
     /// An elected replica takes this step, after responses from these replicas.
     Succeed(Step, Nodes),
-    /// Only released: a node saves its inventory.
-    SaveInventory(Node),
-    /// Only released: the last leader, whose replica is lost, nominates this one.
-    Nominate(Node),
-    /// Only released: a lost replica starts again with an empty log.
-    Replace(Node),
+    /// A replica tries to fill its holes from these replicas, and remembers the result.
+    Search(Node, Nodes),
+    /// An operator accepts the loss of a replica's holes, and waives its wait for silent replicas.
+    AcceptLoss(Node),
+    /// That replica gives up the records that none of these replicas supplies.
+    GiveUp(Node, Nodes),
+    /// The first replica stores that the second, whose broker is down, is no longer its partner.
+    Exclude(Node, Node),
+    /// A node stops, and never returns.
+    Depart(Node),
+    /// A node restarts and registers as after an unclean shutdown, which removes it from the ELR.
+    RestartUncleanly(Node),
+    /// An operator assigns the partition to these nodes.
+    Reassign(Nodes),
 }

@@ -1,15 +1,18 @@
 //! The state of the three replicas, and the facts about it that only the checker knows.
 //!
-//! No state has a node that is down. Every step is optional and a candidate may miss any response,
-//! so a node that takes no step until its restart stands for one. Its disk changes at the restart,
-//! and until then the properties protect its records too.
+//! Only a node that never returns is down in a state. Every step is optional and a candidate may
+//! miss any response, so a node that takes no step until its restart stands for the others. Its
+//! disk changes at the restart, and until then the properties protect its records too.
 
 use std::hash::{Hash, Hasher};
+
+use ottla_replica::integrity::{Integrity, Role, View};
+use ottla_replica::succession::Partners;
 
 use crate::action::Fault;
 use crate::controller::{Decisions, Event, Metadata};
 use crate::log::{Epoch, Log};
-use crate::nodes::{NODES, Node, Nodes};
+use crate::nodes::{NODES, Node, Nodes, id};
 
 /// How a committed record that had an intact copy has been lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -27,6 +30,11 @@ pub enum Loss {
     LooksTorn,
     /// Unavoidable: two outdated replicas have different records, and either may be committed.
     Ambiguous,
+    /// Chosen: an operator has waived the wait for the replicas that have the record, or an earlier
+    /// one that looks like a torn write without them.
+    Waived,
+    /// A reassignment has removed the last intact copy.
+    Reassigned,
 }
 
 /// A rule that a test omits, to show that it is needed.
@@ -50,14 +58,20 @@ pub enum Omission {
     OverlookedCopies,
     /// A leader whose hole blocks the followers hands over.
     Handover,
-}
-
-/// Only released: the contents of a replica's inventory. It lags behind the log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Inventory {
-    pub end: u8,
-    pub high_watermark: u8,
-    pub eligible: Nodes,
+    /// The leader commits nothing while the ISR is too small, so that the ELR stays complete.
+    MinIsr,
+    /// A candidate does not wait for a replica that the partners exclude.
+    Partners,
+    /// Only partners exclude a replica. Without this rule, leaving the ISR and the ELR does.
+    Exclusion,
+    /// Partners say nothing about the offsets before their start.
+    PartnersStart,
+    /// The partners of a candidate's partner count too.
+    Relay,
+    /// A replica stores a returning partner before it exchanges records with it.
+    Readmission,
+    /// Partners say nothing about the records of earlier leader epochs.
+    PartnersEpoch,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -66,14 +80,16 @@ pub struct Replica {
     pub high_watermark: u8,
     /// While its end is in doubt: the offset up to which the log was known to be durable.
     pub unconfirmed_end: Option<u8>,
-    pub inventory: Inventory,
+    /// The partners in its inventory.
+    pub partners: Option<Partners>,
+    /// No node knows this: the holes whose loss an operator has accepted, one bit per offset.
+    pub accepted: u8,
 }
 
 impl Replica {
     pub fn truncate(&mut self, end: u8) {
         self.log.truncate(end);
         self.unconfirmed_end = self.unconfirmed_end.map(|it| it.min(end));
-        self.inventory.end = self.inventory.end.min(end);
     }
 }
 
@@ -88,75 +104,66 @@ pub struct Term {
     pub committed: u8,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
     pub replicas: [Replica; 3],
+    pub integrity: [Integrity; 3],
     pub metadata: Metadata,
+    /// The records of earlier epochs precede an unclean election.
+    pub unclean_epoch: Epoch,
     pub term: Term,
     /// It is the same in all states of a search.
     pub omission: Option<Omission>,
     // No node knows the following.
+    /// Its holes are the records that were destroyed before their commit, or given up.
     pub committed: Log,
     pub last_epoch: Epoch,
-    pub appended: u8,
-    pub saves: u8,
-    pub damages: u8,
-    pub tears: u8,
+    pub used: Used,
     /// The leader changes that the replicas have requested since the last disturbance.
     pub handovers: u8,
     /// The replicas that were rolled back, and have neither led nor joined the ISR since.
     pub rolled_back: Nodes,
-    /// Corruption has destroyed every copy of a committed record.
+    /// The node that never returns.
+    pub gone: Nodes,
+    /// Corruption has destroyed every copy of a committed record, except on that node.
     pub is_destroyed: bool,
     pub loss: Option<Loss>,
+}
+
+/// The steps so far of which [`crate::Bounds`] allows only a few.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Used {
+    pub records: u8,
+    pub damages: u8,
+    pub tears: u8,
+    pub searches: u8,
+    pub reassignments: u8,
 }
 
 /// The checker identifies a state by its hash. This one ignores the names of the nodes, which
 /// merges up to six states. Only elections depend on names, and any ISR or ELR member can win one.
 impl Hash for Cluster {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        let metadata = &self.metadata;
-        let mut nodes = NODES.map(|node| {
-            let Replica {
-                log,
-                high_watermark,
-                unconfirmed_end,
-                inventory,
-            } = self.replicas[node];
-            let sets = [
-                metadata.isr,
-                metadata.elr,
-                metadata.last_known,
-                metadata.lost,
-                self.rolled_back,
-            ];
-            let leads = u8::from(metadata.leader() == Some(node));
-            let roles = sets
-                .iter()
-                .fold(leads, |bits, it| bits << 1 | u8::from(it.contains(node)));
-            let doubt = unconfirmed_end.map_or(0, |it| it + 1);
-            let durable = inventory.end << 4 | inventory.high_watermark;
-            let rest = u32::from_le_bytes([roles, high_watermark, doubt, durable]);
-            u64::from(log.bits()) << 32 | u64::from(rest)
-        });
-        // A saved inventory names nodes.
-        match self.saves {
-            0 => nodes.sort_unstable(),
-            _ => self.replicas.map(|it| it.inventory.eligible).hash(hasher),
+        let mut nodes = NODES.map(|node| (self.fingerprint(node), node));
+        nodes.sort_unstable();
+        let order = nodes.map(|(_, node)| node);
+        let mut admitted = 0u16;
+        for node in order {
+            for other in order {
+                let admits = Partners::admit(self.replicas[node].partners, id(other));
+                admitted = admitted << 1 | u16::from(admits);
+            }
         }
-        let counts = [
-            self.last_epoch,
-            self.appended,
-            self.saves,
-            self.damages,
-            self.tears,
-            self.handovers,
-        ];
+        // The result of a search names nodes.
+        let names = self.integrity.iter().any(Integrity::has_search);
         (
-            nodes,
+            nodes.map(|(fingerprint, _)| fingerprint),
+            admitted,
+            names.then_some(order),
             self.term,
             self.committed.bits(),
-            counts,
+            [self.last_epoch, self.unclean_epoch, self.handovers],
+            self.used,
             self.is_destroyed,
             self.loss,
         )
@@ -166,9 +173,11 @@ impl Hash for Cluster {
 
 impl Cluster {
     pub fn new(metadata: Metadata, omission: Option<Omission>) -> Cluster {
-        Cluster {
+        let mut cluster = Cluster {
             replicas: Default::default(),
+            integrity: Default::default(),
             metadata,
+            unclean_epoch: 0,
             omission,
             term: Term {
                 start: Some(0),
@@ -177,15 +186,85 @@ impl Cluster {
             },
             committed: Log::default(),
             last_epoch: 0,
-            appended: 0,
-            saves: 0,
-            damages: 0,
-            tears: 0,
+            used: Used::default(),
             handovers: 0,
             rolled_back: Nodes::default(),
+            gone: Nodes::default(),
             is_destroyed: false,
             loss: None,
+        };
+        for node in metadata.replicas.iter() {
+            let mut view = cluster.view(node);
+            if view.role.is_elected() {
+                view.role = Role::FirstLeader;
+            }
+            cluster.integrity[node].on_role(view);
         }
+        cluster
+    }
+
+    /// Identifies the state of one node, without the names of its partners.
+    fn fingerprint(&self, node: Node) -> u64 {
+        let metadata = &self.metadata;
+        let sets = [
+            metadata.replicas,
+            metadata.adding,
+            metadata.removing,
+            metadata.isr,
+            metadata.elr,
+            metadata.last_known,
+            metadata.lost,
+            self.rolled_back,
+            self.gone,
+        ];
+        let leads = u32::from(metadata.leader() == Some(node));
+        let roles = (sets.iter()).fold(leads, |bits, it| bits << 1 | u32::from(it.contains(node)));
+        let replica = &self.replicas[node];
+        let offsets = u32::from_le_bytes([
+            replica.high_watermark,
+            replica.unconfirmed_end.map_or(0, |it| it + 1),
+            (replica.partners).map_or(0, |it| (it.epoch().0 as u8) << 4 | (it.start().0 as u8 + 1)),
+            replica.accepted,
+        ]);
+        let state = (replica.log.bits(), roles, offsets, &self.integrity[node]);
+        ahash::RandomState::with_seeds(1, 2, 3, 4).hash_one(state)
+    }
+
+    /// The facts on which the replica's [`Integrity`] decides.
+    pub fn view(&self, node: Node) -> View {
+        View {
+            role: match self.metadata.leader() {
+                Some(leader) if leader == node => Role::Elected,
+                Some(_) if self.metadata.isr.contains(node) => Role::InSync,
+                _ => Role::OutOfSync,
+            },
+            is_replicated: true,
+            has_unconfirmed_end: self.replicas[node].unconfirmed_end.is_some(),
+        }
+    }
+
+    /// Reports a log that has opened, after a restart or a truncation.
+    pub fn on_opened(&mut self, node: Node) {
+        let view = self.view(node);
+        self.integrity[node].on_opened(view);
+        if self.log(node).holes().next().is_some() {
+            self.integrity[node].on_holes_found();
+        } else {
+            self.integrity[node].on_holes_gone();
+        }
+        self.integrity[node].on_role(view);
+    }
+
+    /// The high watermark that a replica shows to a candidate. An unclean election voids it.
+    pub fn shown_high_watermark(&self, node: Node) -> u8 {
+        match self.precedes_unclean_election(node) && self.metadata.leader() != Some(node) {
+            true => 0,
+            false => self.replicas[node].high_watermark,
+        }
+    }
+
+    pub fn precedes_unclean_election(&self, node: Node) -> bool {
+        self.log(node).last_epoch() < self.unclean_epoch
     }
 
     pub fn omits(&self, rule: Omission) -> bool {
@@ -203,7 +282,9 @@ impl Cluster {
 
     /// The replicas that can respond to requests.
     pub fn responding(&self) -> Nodes {
-        Nodes::ALL.filter(|it| !self.metadata.lost.contains(it))
+        (self.metadata.replicas)
+            .minus(self.metadata.lost)
+            .minus(self.gone)
     }
 
     pub fn leader(&self) -> Option<Node> {
@@ -219,7 +300,7 @@ impl Cluster {
 
     /// Those of these replicas that should have every committed record, as far as they can tell.
     pub fn witnesses(&self, nodes: Nodes) -> Nodes {
-        let seen = nodes.iter().map(|it| self.replicas[it].high_watermark);
+        let seen = nodes.iter().map(|it| self.shown_high_watermark(it));
         let committed = seen.fold(self.term.committed, u8::max);
         nodes.filter(|node| {
             let replica = &self.replicas[node];
@@ -233,9 +314,17 @@ impl Cluster {
         Nodes::ALL.filter(|it| self.log(it).has_copy(&self.committed, offset))
     }
 
-    /// The committed offsets that have an intact copy.
+    /// The committed offsets that have an intact copy, and that no operator has given up.
     pub fn surviving(&self) -> impl Iterator<Item = u8> {
-        (0..self.committed.end()).filter(|it| !self.holders(*it).is_empty())
+        let survives = |it: &u8| !self.committed.is_hole(*it) && !self.holders(*it).is_empty();
+        (0..self.committed.end()).filter(survives)
+    }
+
+    /// Notes whether a committed record has no copy on a running node, after a disk fault.
+    pub fn note_destruction(&mut self) {
+        let is_reachable = |it: &u8| !self.holders(*it).minus(self.gone).is_empty();
+        let reachable = self.surviving().filter(is_reachable).count();
+        self.is_destroyed |= 0 < self.used.damages && reachable < self.committed.end().into();
     }
 
     /// The offset up to which this log has the committed records, or holes in their place.
@@ -244,6 +333,7 @@ impl Cluster {
         let end = log.end().min(self.committed.end());
         let differs = |it: &u8| match self.committed.is_guess(*it) {
             true => !log.is_hole(*it),
+            false if self.committed.is_hole(*it) => false,
             false => !log.is_guess(*it) && log.epoch(*it) != self.committed.epoch(*it),
         };
         (0..end).find(differs).unwrap_or(end)
@@ -251,10 +341,27 @@ impl Cluster {
 
     /// Sends a request to the controller. A new leader has yet to start leading.
     pub fn request(&mut self, decisions: &Decisions, event: Event) {
-        let before = self.metadata.leader();
-        self.metadata = decisions.after(self.metadata, event);
-        if self.metadata.leader() != before {
+        let before = self.metadata;
+        self.metadata = decisions.after(before, event);
+        let leader = self.metadata.leader();
+        let removed = before.replicas.minus(self.metadata.replicas);
+        for node in removed.iter() {
+            self.replicas[node] = Replica::default();
+            self.integrity[node] = Integrity::default();
+            self.rolled_back = self.rolled_back.without(node);
+        }
+        if leader != before.leader() || !removed.is_empty() {
             self.term = Term::default();
+            self.integrity.iter_mut().for_each(Integrity::on_new_epoch);
+        }
+        // A follower that joins the ISR can be elected by the same change.
+        let is_proposed = matches!(event, Event::Propose(..));
+        if leader.is_some_and(|it| !before.is_eligible(it)) && !is_proposed {
+            self.unclean_epoch = self.last_epoch + 1;
+        }
+        for node in NODES {
+            let view = self.view(node);
+            self.integrity[node].on_role(view);
         }
     }
 
@@ -270,12 +377,11 @@ impl Cluster {
             Fault::RollBack(end) => {
                 log.truncate(end);
                 replica.unconfirmed_end = None;
-                replica.inventory = Inventory::default();
                 self.rolled_back = self.rolled_back.with(node);
             }
         }
-        self.damages += 1;
-        self.is_destroyed |= self.surviving().count() < self.committed.end().into();
+        self.used.damages += 1;
+        self.note_destruction();
     }
 
     /// The replica has all committed records again.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use ottla_controller::{
-    Controller, ControllerView, ElectionType, FRESH_FEATURES, Heartbeat, IsrChange, NewTopic,
+    Controller, ControllerView, FRESH_FEATURES, Heartbeat, IsrChange, NewTopic, Reassignment,
     Registration, Request, Response, feature_values,
 };
 use ottla_machine::{Cause, NodeId, Now, NullEmit, Offset, ProducerId, Rng, Ticket, Time, WallMs};
@@ -18,7 +18,7 @@ use ottla_metadata::{Endpoint, Partition, Topic};
 use ottla_protocol::Uuid;
 use ottla_replicated::{AppendRejection, Runtime, Tail};
 
-use crate::nodes::{NODES, Node, Nodes};
+use crate::nodes::{NODES, Node, Nodes, id, node_of};
 
 const TOPIC: &str = "t";
 
@@ -26,6 +26,9 @@ const TOPIC: &str = "t";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Metadata {
     leader: Option<u8>,
+    pub replicas: Nodes,
+    pub adding: Nodes,
+    pub removing: Nodes,
     pub isr: Nodes,
     pub elr: Nodes,
     pub last_known: Nodes,
@@ -36,6 +39,11 @@ pub struct Metadata {
 impl Metadata {
     pub fn leader(&self) -> Option<Node> {
         self.leader.map(Node::from)
+    }
+
+    /// The effective `min.insync.replicas`.
+    pub fn min_isr(&self, configured: usize) -> usize {
+        configured.min(self.replicas.minus(self.adding).len())
     }
 
     /// Whether the replica was given every committed record.
@@ -51,11 +59,10 @@ pub enum Event {
     Unfence(Node),
     /// AlterPartition from this node.
     Propose(Node, Nodes),
-    /// An operator requests an unclean election.
-    ElectUncleanly,
+    /// A fenced broker registers after an unclean shutdown.
+    RegisterUncleanly(Node),
     Lose(Node),
-    /// A lost replica has a directory again.
-    Place(Node),
+    Reassign(Nodes),
 }
 
 /// The controller's decisions so far.
@@ -71,8 +78,8 @@ struct Known {
 }
 
 impl Decisions {
-    /// Starts with three active brokers in the ISR.
-    pub fn new(min_isr: usize) -> Decisions {
+    /// Starts with three active brokers, and all `replicas` in the ISR.
+    pub fn new(replicas: Nodes, min_isr: usize) -> Decisions {
         let records = Ok(feature_values(FRESH_FEATURES));
         let mut controller = send(&Controller::new(), Request::Bootstrap { records });
         for node in NODES {
@@ -80,7 +87,7 @@ impl Decisions {
             controller = send(&controller, heartbeat(&controller, node, false));
         }
         let topic = NewTopic {
-            assignments: vec![(0, NODES.map(|node| id(node).0).to_vec())],
+            assignments: vec![(0, ids(replicas))],
             configs: vec![("min.insync.replicas".to_owned(), Some(min_isr.to_string()))],
             ..NewTopic::with_defaults(TOPIC)
         };
@@ -90,7 +97,7 @@ impl Decisions {
         };
         controller = send(&controller, request);
         let first = metadata(&controller);
-        assert_eq!(first.isr, Nodes::ALL);
+        assert_eq!(first.isr, replicas);
         let mut known = Known::default();
         known.controllers.insert(first, controller);
         let known = Mutex::new(known);
@@ -111,8 +118,8 @@ impl Decisions {
     }
 }
 
-fn id(node: Node) -> NodeId {
-    NodeId(node as i32)
+fn ids(nodes: Nodes) -> Vec<i32> {
+    nodes.iter().map(|it| id(it).0).collect()
 }
 
 fn directory(node: Node) -> Uuid {
@@ -136,16 +143,20 @@ fn leader_of(controller: &Controller) -> Option<Node> {
 
 fn metadata(controller: &Controller) -> Metadata {
     let partition = &topic(controller).partitions[0];
-    let set = |ids: &[NodeId]| ids.iter().map(|it| it.0 as Node).collect();
+    let set = |ids: &[NodeId]| ids.iter().map(|it| node_of(*it)).collect();
     let fenced = controller.image().brokers().filter(|it| it.fenced);
-    let is_lost = |node: &Node| partition.directories[*node] == Partition::LOST;
+    let placed = partition.replicas.iter().zip(&partition.directories);
+    let lost = placed.filter(|(_, directory)| **directory == Partition::LOST);
     Metadata {
         leader: u8::try_from(partition.leader.0).ok(),
+        replicas: set(&partition.replicas),
+        adding: set(&partition.adding),
+        removing: set(&partition.removing),
         isr: set(&partition.isr),
         elr: set(&partition.elr),
         last_known: set(&partition.last_known_elr),
-        fenced: fenced.map(|it| it.id.0 as Node).collect(),
-        lost: NODES.into_iter().filter(is_lost).collect(),
+        fenced: fenced.map(|it| node_of(it.id)).collect(),
+        lost: lost.map(|(node, _)| node_of(*node)).collect(),
     }
 }
 
@@ -179,20 +190,29 @@ fn heartbeat(controller: &Controller, node: Node, want_fence: bool) -> Request {
 fn request(controller: &Controller, event: Event) -> Request {
     let topic = topic(controller);
     let partition = &topic.partitions[0];
-    let assign = |node: Node, directory: Uuid| Request::AssignReplicasToDirs {
-        broker: id(node),
-        epoch: broker_epoch(controller, node),
-        partitions: vec![(topic.id, 0, directory)],
-    };
     match event {
         Event::Fence(node) => heartbeat(controller, node, true),
         Event::Unfence(node) => heartbeat(controller, node, false),
-        Event::ElectUncleanly => Request::ElectLeaders {
-            election: ElectionType::Unclean,
-            partitions: Some(vec![(TOPIC.to_owned(), 0)]),
+        Event::RegisterUncleanly(node) => {
+            let next_epoch = controller.image().offset.0 + 1;
+            Request::RegisterBroker(Registration {
+                incarnation: Uuid((next_epoch as u128).to_be_bytes()),
+                ..registration(node)
+            })
+        }
+        Event::Lose(node) => Request::AssignReplicasToDirs {
+            broker: id(node),
+            epoch: broker_epoch(controller, node),
+            partitions: vec![(topic.id, 0, Partition::LOST)],
         },
-        Event::Lose(node) => assign(node, Partition::LOST),
-        Event::Place(node) => assign(node, directory(node)),
+        Event::Reassign(target) => Request::AlterPartitionReassignments {
+            partitions: vec![Reassignment {
+                topic: TOPIC.to_owned(),
+                index: 0,
+                replicas: Some(ids(target)),
+            }],
+            factor_may_change: true,
+        },
         Event::Propose(node, isr) => {
             let members = isr.iter().map(|it| (id(it), broker_epoch(controller, it)));
             Request::AlterPartition {
@@ -231,9 +251,14 @@ impl Tail<Bytes> for MetadataLog {
 /// The controller after it has committed a request.
 fn send(controller: &Controller, request: Request) -> Controller {
     let now = Now::new(Time::ZERO, WallMs(0));
+    // A controller accepts the new incarnation of its own broker without a second request.
+    let own_broker = match &request {
+        Request::RegisterBroker(broker) => Some(broker.id),
+        _ => None,
+    };
     let view = ControllerView {
-        node: NodeId(9),
-        with_broker: false,
+        node: own_broker.unwrap_or(NodeId(9)),
+        with_broker: own_broker.is_some(),
         statics: Arc::new(StaticConfig::new()),
         rng: Rng::new([3; 32]),
         switch: Default::default(),
@@ -265,6 +290,7 @@ fn send(controller: &Controller, request: Request) -> Controller {
     let is_rejected = matches!(
         response,
         Response::BrokerHeartbeat(Err(_))
+            | Response::RegisterBroker(Err(_))
             | Response::AssignReplicasToDirs(Err(_))
             | Response::AlterPartition(Err(_))
     );
@@ -277,5 +303,26 @@ fn ticket(slot: u32) -> Ticket {
         request: 0,
         generation: 0,
         slot,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn elr_member_leads_unless_it_has_restarted_uncleanly() {
+        let decisions = Decisions::new(Nodes::ALL, 2);
+        let after = |events: &[Event]| {
+            let outage = [2, 1, 0].map(Event::Fence);
+            let events = outage.iter().chain(events);
+            events.fold(decisions.first, |state, it| decisions.after(state, *it))
+        };
+        let unclean = Event::RegisterUncleanly;
+        assert_eq!(after(&[Event::Unfence(2)]).leader(), None);
+        assert_eq!(after(&[Event::Unfence(1)]).leader(), Some(1));
+        assert_eq!(after(&[unclean(1), Event::Unfence(1)]).leader(), None);
+        let last_known = after(&[unclean(0), unclean(1), Event::Unfence(0)]);
+        assert_eq!(last_known.leader(), Some(0));
     }
 }

@@ -50,6 +50,16 @@ impl Log {
         offset.checked_sub(1).map_or(0, |it| self.epoch(it))
     }
 
+    /// The start of the first hole, or else the end offset.
+    pub fn first_missing(&self) -> u8 {
+        self.holes().next().unwrap_or(self.end)
+    }
+
+    /// The epoch of the record before that offset.
+    pub fn intact_epoch(&self) -> Epoch {
+        self.epoch_before(self.first_missing())
+    }
+
     pub fn last_epoch(&self) -> Epoch {
         self.epoch_before(self.end)
     }
@@ -149,6 +159,23 @@ impl Log {
 
     pub fn corrupt(&mut self, offset: u8) {
         self.holes |= 1 << offset;
+    }
+
+    /// Only for the committed log: the record at `offset` may be replaced by any other.
+    pub fn give_up(&mut self, offset: u8) {
+        self.holes |= 1 << offset;
+        self.guesses &= !(1 << offset);
+    }
+
+    /// Whether an accepted loss lets `other` take this log's record for a hole with a guessed
+    /// epoch. It then needs no proof that both have the same history.
+    pub fn may_fit(&self, other: &Log, offset: u8) -> bool {
+        let anchor = other.hole_end(offset);
+        let fits = |epoch| {
+            other.epoch_before(offset) <= epoch
+                && (other.end <= anchor || epoch <= other.epoch(anchor))
+        };
+        other.is_guess(offset) && self.record(offset).is_some_and(fits)
     }
 
     pub fn fill(&mut self, offset: u8, source: &Log) {

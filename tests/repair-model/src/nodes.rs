@@ -2,11 +2,21 @@
 
 use std::fmt;
 
+use ottla_machine::NodeId;
+
 /// A node's index.
 pub type Node = usize;
 
 /// The replicas, with the preferred leader first.
 pub const NODES: [Node; 3] = [0, 1, 2];
+
+pub fn id(node: Node) -> NodeId {
+    NodeId(node as i32)
+}
+
+pub fn node_of(id: NodeId) -> Node {
+    id.0 as Node
+}
 
 /// A set of nodes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -27,6 +37,10 @@ impl Nodes {
         Nodes(self.0 & !(1 << node))
     }
 
+    pub fn minus(self, other: Nodes) -> Nodes {
+        Nodes(self.0 & !other.0)
+    }
+
     pub fn len(self) -> usize {
         self.0.count_ones() as usize
     }
@@ -43,7 +57,7 @@ impl Nodes {
         self.iter().filter(|it| keeps(*it)).collect()
     }
 
-    pub fn iter(self) -> impl Iterator<Item = Node> {
+    pub fn iter(self) -> impl Iterator<Item = Node> + Clone {
         NODES.into_iter().filter(move |node| self.contains(*node))
     }
 

@@ -50,6 +50,7 @@ pub fn recover(replica: &mut Replica, disk: Disk) {
     log.truncate(log.intact_end());
     if disk.has_lost_inventory {
         log.guess_epochs(0);
+        replica.partners = None;
     }
     let may_be_torn = has_bad_tail || log.holes().any(|it| durable_end <= it);
     replica.unconfirmed_end = match log.end() < durable_end {

@@ -1,50 +1,22 @@
-//! The rules of a leader and its followers, and the filling of holes. The shard implements them.
+//! The rules of a leader and its followers. The shard implements them, and the replicas'
+//! [`Integrity`] makes the decisions about doubts and holes.
+
+use ottla_machine::NodeId;
+use ottla_replica::integrity::{FollowerProgress, Integrity};
 
 use crate::action::Action;
 use crate::cluster::{Cluster, Omission};
-use crate::nodes::{Node, Nodes};
-use crate::recovery;
-
-/// Whether a replica treats a hole as one that it cannot fill.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Unfillable {
-    /// Only if no replica has the record.
-    WithoutSource,
-    /// Always, because the sources are down.
-    Always,
-}
-
-/// The replicas from which `node` can fill its hole at `offset`.
-pub fn sources(cluster: &Cluster, node: Node, offset: u8) -> Nodes {
-    let responding = cluster.responding();
-    responding.filter(|it| cluster.log(it).can_fill(cluster.log(node), offset))
-}
-
-impl Unfillable {
-    fn applies(self, cluster: &Cluster, node: Node, offset: u8) -> bool {
-        self == Unfillable::Always || sources(cluster, node, offset).is_empty()
-    }
-}
+use crate::nodes::{Node, Nodes, id, node_of};
+use crate::{partners, recovery, repair};
 
 /// Adds the steps by which the replicas converge.
-pub fn actions(
-    cluster: &Cluster,
-    min_isr: usize,
-    unfillable: Unfillable,
-    actions: &mut Vec<Action>,
-) {
+pub fn actions(cluster: &Cluster, min_isr: usize, actions: &mut Vec<Action>) {
     let responding = cluster.responding();
-    for node in responding.iter() {
-        for offset in cluster.log(node).holes() {
-            let source = sources(cluster, node, offset).iter().next();
-            actions.extend(source.map(|it| Action::Fill(node, offset, it)));
-        }
-    }
     let Some(leader) = cluster.leader() else {
         return;
     };
     for node in responding.without(leader).iter() {
-        follow(cluster, leader, node, unfillable, actions);
+        follow(cluster, leader, node, actions);
     }
     let isr = cluster.metadata.isr;
     let high_watermark = cluster.replicas[leader].high_watermark;
@@ -53,8 +25,12 @@ pub fn actions(
         let is_following = it == leader || is_validated(cluster, leader, it);
         responding.contains(it) && is_following && high_watermark < cluster.log(it).end()
     };
-    if min_isr <= isr.len() && isr.iter().all(has_next) && is_identified(cluster, leader) {
+    let is_large_enough = min_isr <= isr.len() || cluster.omits(Omission::MinIsr);
+    if is_large_enough && isr.iter().all(has_next) && is_identified(cluster, leader) {
         actions.push(Action::Commit);
+    }
+    if !cluster.omits(Omission::Handover) {
+        handovers(cluster, leader, min_isr, actions);
     }
 }
 
@@ -69,13 +45,7 @@ fn is_identified(cluster: &Cluster, leader: Node) -> bool {
         || intact.overlaps(cluster.metadata.isr)
 }
 
-fn follow(
-    cluster: &Cluster,
-    leader: Node,
-    node: Node,
-    unfillable: Unfillable,
-    actions: &mut Vec<Action>,
-) {
+fn follow(cluster: &Cluster, leader: Node, node: Node, actions: &mut Vec<Action>) {
     if cluster.depends_on_guess(cluster.log(node), leader) {
         return;
     }
@@ -95,25 +65,32 @@ fn follow(
     if replica.high_watermark.min(end) < committed.min(end) {
         actions.push(Action::Learn(node));
     }
-    // A new leader's high watermark lags behind the records that earlier leaders have committed.
-    let has_caught_up = committed.max(cluster.term.start.expect("the leader leads")) <= end;
     if cluster.metadata.isr.contains(node) {
-        if replica.unconfirmed_end.is_some()
-            && (has_caught_up || committed <= end && cluster.omits(Omission::EpochStart))
-        {
+        if confirmed(cluster, leader, node).is_some() {
             actions.push(Action::Confirm(node));
         }
         return;
     }
-    let may_stay = |it| {
-        // The leader is not down.
-        let is_unfillable = unfillable.applies(cluster, node, it)
-            && !cluster.log(leader).can_fill(&replica.log, it);
-        it < replica.high_watermark && is_unfillable
-    };
-    if has_caught_up && replica.log.holes().all(may_stay) {
+    // A new leader's high watermark lags behind the records that earlier leaders have committed.
+    let has_caught_up = committed.max(cluster.term.start.expect("the leader leads")) <= end;
+    let has_uncommitted_holes = replica.log.holes().any(|it| replica.high_watermark <= it);
+    // The leader responds to a repair, and the other replica may be down.
+    let integrity = repair::after_search(cluster, node, Nodes::default().with(leader));
+    if has_caught_up && integrity.may_join_isr(has_uncommitted_holes) {
         actions.push(Action::Expand(node));
     }
+}
+
+/// The follower's integrity after the leader's next response, if that ends its doubt.
+pub fn confirmed(cluster: &Cluster, leader: Node, node: Node) -> Option<Integrity> {
+    let log = cluster.log(node);
+    let progress = FollowerProgress {
+        has_committed_records: cluster.replicas[leader].high_watermark <= log.end(),
+        has_leader_epoch: cluster.term.has_records && log.last_epoch() == cluster.last_epoch,
+        is_at_end: log.end() == cluster.log(leader).end() || cluster.omits(Omission::EpochStart),
+    };
+    let mut integrity = cluster.integrity[node].clone();
+    (integrity.on_fetched(cluster.view(node), progress)).then_some(integrity)
 }
 
 /// The offset to which the follower has to truncate.
@@ -133,7 +110,8 @@ fn is_validated(cluster: &Cluster, leader: Node, node: Node) -> bool {
 fn rejects_truncation(cluster: &Cluster, leader: Node, node: Node) -> bool {
     let end = truncation(cluster, leader, node);
     let high_watermark = cluster.replicas[node].high_watermark;
-    end.is_some_and(|it| it < high_watermark.min(cluster.log(node).end()))
+    let is_committed = end.is_some_and(|it| it < high_watermark.min(cluster.log(node).end()));
+    is_committed && !cluster.precedes_unclean_election(node)
 }
 
 pub fn fetch(cluster: &mut Cluster, leader: Node, node: Node) {
@@ -146,13 +124,17 @@ pub fn fetch(cluster: &mut Cluster, leader: Node, node: Node) {
     }
     let held = replica.log.end() - u8::from(end.is_none());
     replica.high_watermark = replica.high_watermark.min(held);
+    match end {
+        Some(_) => cluster.on_opened(node),
+        None => partners::exchange(cluster, leader, node),
+    }
 }
 
 pub fn append(cluster: &mut Cluster, leader: Node) {
     cluster.last_epoch += u8::from(!cluster.term.has_records);
     cluster.term.has_records = true;
     cluster.replicas[leader].log.append(cluster.last_epoch);
-    cluster.appended += 1;
+    cluster.used.records += 1;
 }
 
 pub fn learn(cluster: &mut Cluster, leader: Node, node: Node) {
@@ -174,51 +156,41 @@ pub fn commit(cluster: &mut Cluster, leader: Node) {
                 .committed
                 .append(intact.unwrap_or(log.epoch(offset))),
         }
-        cluster.is_destroyed |= 0 < cluster.damages && cluster.holders(offset).is_empty();
+        cluster.note_destruction();
     }
 }
 
-/// The leader's holes above its high watermark that it cannot fill.
-pub fn blocking_holes(
-    cluster: &Cluster,
-    leader: Node,
-    unfillable: Unfillable,
-) -> impl Iterator<Item = u8> {
+/// The leader's holes above its high watermark.
+pub fn uncommitted_holes(cluster: &Cluster, leader: Node) -> impl Iterator<Item = u8> {
     let high_watermark = cluster.replicas[leader].high_watermark;
     let holes = cluster.log(leader).holes();
-    holes.filter(move |it| high_watermark <= *it && unfillable.applies(cluster, leader, *it))
-}
-
-/// Whether the leader can fill a hole.
-pub fn can_fill(cluster: &Cluster) -> bool {
-    let leader = cluster.leader().expect("a replica leads");
-    let mut holes = cluster.log(leader).holes();
-    holes.any(|it| !sources(cluster, leader, it).is_empty())
+    holes.filter(move |it| high_watermark <= *it)
 }
 
 /// Adds the leader changes that the replicas request.
-pub fn handovers(
-    cluster: &Cluster,
-    min_isr: usize,
-    unfillable: Unfillable,
-    actions: &mut Vec<Action>,
-) {
-    let Some(leader) = cluster
-        .leader()
-        .filter(|_| !cluster.omits(Omission::Handover))
-    else {
-        return;
-    };
+fn handovers(cluster: &Cluster, leader: Node, min_isr: usize, actions: &mut Vec<Action>) {
     let metadata = &cluster.metadata;
-    for node in cluster.responding().without(leader).iter() {
+    let followers = cluster.responding().without(leader);
+    let is_blocked = |node: &NodeId| {
+        let node = node_of(*node);
         let log = cluster.log(node);
-        let is_blocked = cluster.depends_on_guess(log, leader)
-            || is_validated(cluster, leader, node)
-                && blocking_holes(cluster, leader, unfillable).any(|it| it == log.end());
+        let is_at_hole = is_validated(cluster, leader, node)
+            && uncommitted_holes(cluster, leader).any(|it| it == log.end());
+        followers.contains(node) && (is_at_hole || cluster.depends_on_guess(log, leader))
+    };
+    if cluster.integrity[leader].has_holes() {
+        // The sources of its holes may be down.
+        let integrity = repair::after_search(cluster, leader, Nodes::default());
+        let in_sync = metadata.isr.without(leader).iter().map(id).collect();
+        let elr = Vec::from_iter(metadata.elr.iter().map(id));
+        let successors = integrity.successors(in_sync, &elr, is_blocked);
+        let isr = successors.map(|it| it.into_iter().map(node_of).collect());
+        actions.extend(isr.map(Action::Resign));
+    }
+    for node in followers.iter() {
         let is_needed = metadata.is_eligible(node) && metadata.isr.without(node).len() < min_isr;
-        if is_blocked && metadata.isr.contains(node) {
-            actions.push(Action::Resign);
-        } else if is_needed && (is_blocked || rejects_truncation(cluster, leader, node)) {
+        let is_compared = !cluster.depends_on_guess(cluster.log(node), leader);
+        if is_needed && is_compared && rejects_truncation(cluster, leader, node) {
             actions.push(Action::TakeOver(node));
         }
     }

@@ -1,11 +1,12 @@
-//! The searches: the losses of release 0.3.0, the proofs, the histories that no protocol can get
-//! right, and the need for each rule.
+//! The searches: the proofs, the histories that no protocol can get right, and the need for each
+//! rule.
 
-use crate::{Bounds, Loss, Omission, Protocol, Stall, Violation, check};
+use crate::{Absences, Bounds, Loss, Omission, Stall, Violation, check};
 
-const CURRENT: Protocol = Protocol::Current(None);
+const CURRENT: Option<Omission> = None;
 
 const ONE_FAULT: Bounds = Bounds {
+    replicas: 3,
     min_isr: 2,
     records: 1,
     damages: 1,
@@ -13,6 +14,11 @@ const ONE_FAULT: Bounds = Bounds {
     has_rollbacks: false,
     loses_inventories: false,
     has_one_faulty_disk: false,
+    has_unclean_restarts: false,
+    absences: Absences::Brief,
+    searches: 0,
+    reassignments: 0,
+    has_operator: false,
 };
 const TWO_FAULTS: Bounds = Bounds {
     damages: 2,
@@ -41,14 +47,29 @@ const LOST_INVENTORY: Bounds = Bounds {
     ..ALL_FAULTS
 };
 
+const ONE_NODE_GONE: Bounds = Bounds {
+    absences: Absences::Permanent,
+    tears: None,
+    ..ONE_FAULT
+};
+const OPERATOR: Bounds = Bounds {
+    has_operator: true,
+    tears: Some(1),
+    ..ONE_FAULT
+};
+
 const DELETED: Violation = Violation::Lost(Loss::Deleted);
 const OVERLOOKED: Violation = Violation::Lost(Loss::Overlooked);
 const STUCK: Violation = Violation::Stalled(Stall::Stuck);
+const UNPROVABLE: Violation = Violation::Stalled(Stall::Unprovable);
+const LEADERLESS: Violation = Violation::Stalled(Stall::Leaderless);
+const AWAITED: Violation = Violation::Stalled(Stall::Awaited);
+const WAIVED: Violation = Violation::Lost(Loss::Waived);
 const UNAVOIDABLE: [Violation; 4] = [
     Violation::Lost(Loss::Undetectable),
     Violation::Lost(Loss::LooksTorn),
     Violation::Lost(Loss::Ambiguous),
-    Violation::Stalled(Stall::Unprovable),
+    UNPROVABLE,
 ];
 
 /// After a lost inventory, a partition may need an operator.
@@ -57,17 +78,17 @@ fn unavoidable_or_guessed() -> Vec<Violation> {
 }
 
 /// Returns the violations that a search finds.
-fn search(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) -> Vec<Violation> {
-    let report = check(protocol, bounds, wanted);
-    println!("{protocol:?}, {bounds:?}: {report}");
+fn search(omission: Option<Omission>, bounds: Bounds, wanted: &[Violation]) -> Vec<Violation> {
+    let report = check(omission, bounds, wanted);
+    println!("{omission:?}, {bounds:?}: {report}");
     report.found.into_iter().map(|(it, _)| it).collect()
 }
 
-fn assert_finds(protocol: Protocol, bounds: Bounds, wanted: &[Violation]) {
-    let found = search(protocol, bounds, wanted);
+fn assert_finds(omission: Option<Omission>, bounds: Bounds, wanted: &[Violation]) {
+    let found = search(omission, bounds, wanted);
     assert!(
         wanted.iter().all(|it| found.contains(it)),
-        "{protocol:?}: {found:?}"
+        "{omission:?}: {found:?}"
     );
 }
 
@@ -84,17 +105,6 @@ fn assert_finds_only(bounds: Bounds, allowed: &[Violation]) {
 /// The large bounds visit millions of states, so only `./test release` explores them.
 fn explores_large_bounds() -> bool {
     std::env::var_os("OTTLA_TEST_ALL").is_some()
-}
-
-#[test]
-fn released_replica_leads_after_a_timeout_without_a_committed_record() {
-    assert_finds(Protocol::Released, ONE_FAULT, &[OVERLOOKED]);
-}
-
-#[test]
-fn released_rules_fail_in_every_way_with_one_corrupt_record() {
-    let all = [DELETED, OVERLOOKED, Violation::Lost(Loss::Condemned), STUCK];
-    assert_finds(Protocol::Released, MIN_ISR_1, &all);
 }
 
 #[test]
@@ -141,11 +151,7 @@ fn torn_write_needs_no_operator_next_to_a_diverged_replica() {
         tears: Some(1),
         ..POWER_LOSSES
     };
-    assert_finds(
-        Protocol::Current(Some(Omission::Divergence)),
-        bounds,
-        &[STUCK],
-    );
+    assert_finds(Some(Omission::Divergence), bounds, &[STUCK]);
     assert_eq!(search(CURRENT, bounds, &[]), []);
 }
 
@@ -177,22 +183,23 @@ fn lost_end_is_completed_from_the_wrong_one_of_two_diverged_replicas() {
 /// Leading without the record would silently reuse its offset if it had been committed.
 #[test]
 fn destroyed_record_that_may_be_committed_needs_an_operator() {
-    assert_finds(
-        CURRENT,
-        TWO_FAULTS,
-        &[Violation::Stalled(Stall::Unprovable)],
-    );
+    assert_finds(CURRENT, TWO_FAULTS, &[UNPROVABLE]);
 }
 
 #[test]
 fn lost_inventory_and_another_fault_cause_only_unavoidable_losses() {
+    if !explores_large_bounds() {
+        return;
+    }
     assert_finds_only(LOST_INVENTORY, &unavoidable_or_guessed());
 }
 
 #[test]
 fn lost_inventory_and_power_losses_cause_only_unavoidable_losses() {
+    if !explores_large_bounds() {
+        return;
+    }
     let bounds = Bounds {
-        damages: if explores_large_bounds() { 2 } else { 1 },
         tears: None,
         ..LOST_INVENTORY
     };
@@ -210,6 +217,132 @@ fn one_disk_that_loses_records_and_its_inventory_needs_no_operator() {
     assert_eq!(search(CURRENT, bounds, &[]), []);
 }
 
+/// The survivors wait only if they have not excluded that node before the torn write.
+#[test]
+fn power_losses_lose_nothing_and_wait_for_no_excluded_node() {
+    let bounds = Bounds {
+        records: if explores_large_bounds() { 2 } else { 1 },
+        damages: 0,
+        ..ONE_NODE_GONE
+    };
+    assert_eq!(search(CURRENT, bounds, &[]), [AWAITED]);
+    let bounds = Bounds {
+        min_isr: 1,
+        ..bounds
+    };
+    assert_eq!(search(CURRENT, bounds, &[]), [LEADERLESS, AWAITED]);
+}
+
+#[test]
+fn faults_lose_no_record_that_only_an_excluded_node_has() {
+    let bounds = Bounds {
+        damages: 2,
+        tears: if explores_large_bounds() {
+            None
+        } else {
+            Some(0)
+        },
+        ..ONE_NODE_GONE
+    };
+    assert_finds_only(bounds, &[UNPROVABLE, LEADERLESS, AWAITED]);
+}
+
+#[test]
+fn two_faults_lose_no_record_that_a_readmitted_node_has() {
+    if !explores_large_bounds() {
+        return;
+    }
+    let bounds = Bounds {
+        absences: Absences::OneAtATime,
+        ..TWO_FAULTS
+    };
+    assert_eq!(search(CURRENT, bounds, &[]), [UNPROVABLE]);
+}
+
+#[test]
+fn operator_ends_every_stall_and_loses_only_the_records_of_silent_replicas() {
+    assert_finds_only(OPERATOR, &[WAIVED]);
+    let bounds = Bounds {
+        absences: Absences::Permanent,
+        tears: Some(0),
+        ..OPERATOR
+    };
+    assert_eq!(search(CURRENT, bounds, &[]), [WAIVED]);
+}
+
+#[test]
+fn outdated_search_loses_nothing() {
+    let bounds = Bounds {
+        searches: 1,
+        tears: Some(u8::from(explores_large_bounds())),
+        ..ONE_FAULT
+    };
+    assert_finds_only(bounds, &[UNPROVABLE]);
+}
+
+#[test]
+fn leader_from_the_elr_or_the_last_known_one_loses_nothing() {
+    let bounds = Bounds {
+        has_unclean_restarts: true,
+        ..TWO_FAULTS
+    };
+    assert_finds_only(bounds, &[UNPROVABLE]);
+}
+
+#[test]
+fn reassignment_and_one_fault_lose_nothing() {
+    for replicas in [2, 3] {
+        let bounds = Bounds {
+            replicas,
+            reassignments: 1,
+            tears: Some(u8::from(explores_large_bounds())),
+            ..ONE_FAULT
+        };
+        assert_finds_only(bounds, &[UNPROVABLE]);
+    }
+}
+
+/// Both remaining replicas lose the record after it was copied, and before the third is removed.
+#[test]
+fn reassignment_removes_the_last_copy_after_two_faults() {
+    let bounds = Bounds {
+        replicas: 2,
+        reassignments: 1,
+        ..TWO_FAULTS
+    };
+    assert_finds(CURRENT, bounds, &[Violation::Lost(Loss::Reassigned)]);
+}
+
+#[test]
+fn each_rule_of_the_partners_is_needed() {
+    let gone = Bounds {
+        damages: 2,
+        tears: Some(0),
+        ..ONE_NODE_GONE
+    };
+    let returns = Bounds {
+        absences: Absences::OneAtATime,
+        ..TWO_FAULTS
+    };
+    let torn = Bounds {
+        tears: None,
+        ..gone
+    };
+    let mut rules = vec![
+        (Omission::Partners, ONE_NODE_GONE, STUCK),
+        (Omission::Exclusion, TWO_FAULTS, OVERLOOKED),
+        (Omission::PartnersStart, gone, OVERLOOKED),
+        (Omission::Relay, gone, OVERLOOKED),
+    ];
+    if explores_large_bounds() {
+        rules.push((Omission::PartnersEpoch, torn, OVERLOOKED));
+        rules.push((Omission::Readmission, returns, OVERLOOKED));
+    }
+    for (rule, bounds, violation) in rules {
+        assert_finds(Some(rule), bounds, &[violation]);
+    }
+}
+
 #[test]
 fn each_rule_is_needed() {
     let torn = Bounds {
@@ -222,16 +355,20 @@ fn each_rule_is_needed() {
         has_rollbacks: false,
         ..LOST_INVENTORY
     };
-    for (rule, bounds, violation) in [
+    let mut rules = vec![
         (Omission::Waiting, ONE_FAULT, OVERLOOKED),
         (Omission::Eligibility, ONE_FAULT, OVERLOOKED),
         (Omission::Certainty, TWO_FAULTS, OVERLOOKED),
         (Omission::InventoryLimit, POWER_LOSSES, STUCK),
         (Omission::EpochStart, torn, OVERLOOKED),
-        (Omission::GuessCheck, torn_without_inventory, DELETED),
-        (Omission::OverlookedCopies, torn_without_inventory, DELETED),
         (Omission::Handover, ONE_FAULT, STUCK),
-    ] {
-        assert_finds(Protocol::Current(Some(rule)), bounds, &[violation]);
+        (Omission::MinIsr, ONE_FAULT, OVERLOOKED),
+    ];
+    if explores_large_bounds() {
+        rules.push((Omission::GuessCheck, torn_without_inventory, DELETED));
+        rules.push((Omission::OverlookedCopies, torn_without_inventory, DELETED));
+    }
+    for (rule, bounds, violation) in rules {
+        assert_finds(Some(rule), bounds, &[violation]);
     }
 }

@@ -77,7 +77,7 @@ def check_coverage_sites(server: Path) -> None:
 
 @stage("tests/repair-model/*", uses=("ottla-repair-model",), minutes=3)
 def repair_model() -> None:
-    """every order of a few crashes, corrupt records and elections, for three replicas"""
+    """every order of a few crashes, corrupt records, elections and reassignments, for three replicas"""
     folder = TESTS / "repair-model"
     run("cargo", "fmt", "--check", cwd=folder)
     run("cargo", "test", "--locked", "--quiet", "--lib", "--", "--nocapture", cwd=folder, **builds.LINTING)
