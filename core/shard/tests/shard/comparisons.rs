@@ -317,7 +317,11 @@ fn late_replica_truncates_if_the_leader_has_written_or_cannot_take_its_records()
             give(&mut world, 0, ends_at(3));
             give(&mut world, 2, ends_at(1));
         }
-        let response = world.answer_read(longer_log()).expect("a response");
+        let beyond_its_write = Read {
+            from: Offset(9),
+            ..longer_log()
+        };
+        let response = world.answer_read(beyond_its_write).expect("a response");
         assert_eq!(response.diverging, Some((LeaderEpoch(1), Offset(2))));
     }
 }
