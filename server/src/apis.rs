@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use ottla_cli::encoding;
 use ottla_machine::Note;
-use ottla_metadata::config::properties;
 use ottla_operations::connection::{BOOTSTRAP, Connection};
 use ottla_runtime::apis::ApiRoute;
 use ottla_runtime::configuration::Configuration;
@@ -176,7 +175,7 @@ type Pairs = Vec<(String, String)>;
 
 fn read(path: &Path) -> Result<Pairs, String> {
     let bytes = std::fs::read(path).map_err(|why| format!("cannot read the file: {why}"))?;
-    let pairs = properties::parse(&encoding::decode_or_latin1(&bytes));
+    let pairs = encoding::parse_properties(&bytes);
     let pairs = pairs.and_then(|it| providers::resolve_client_file(it, |_| true));
     let pairs = pairs.map_err(|(line, why)| format!("line {line}: {why}"))?;
     // The message leaves out an unknown name, which may be a stray part of a password.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_cli::{encoding, toml_file};
-use ottla_metadata::config::{REBALANCE_DELAY, properties};
+use ottla_metadata::config::REBALANCE_DELAY;
 use ottla_runtime::settings::{Misuse, Setting, Settings, Source};
 
 use crate::arguments::Serve;
@@ -69,7 +69,7 @@ fn add_file(settings: &mut Settings, file: &ConfigFile) -> Result<(), Misuse> {
     } else {
         // A Kafka properties file gets Kafka's default.
         settings.unset(REBALANCE_DELAY);
-        properties::parse(&encoding::decode_or_latin1(&file.bytes))
+        encoding::parse_properties(&file.bytes)
     };
     let pairs =
         parsed.map_err(|(line, why)| Misuse(format!("{} line {line}: {why}", file.name)))?;

@@ -8,7 +8,8 @@ use ottla_client::admin::{
     Acl, AclFilter, CreateAcls, DeleteAcls, ListAcls, PatternType, Permission, ResourceType,
 };
 use ottla_machine::CollectBTree;
-use ottla_operations::acls::{check, parse_principal};
+use ottla_operations::acls::{check, complete_principal, shown_principal};
+use ottla_operations::names::shown;
 use ottla_operations::units::count;
 use serde::Serialize;
 
@@ -52,7 +53,7 @@ pub(crate) enum Command {
 #[derive(Args, Debug, Default)]
 pub(crate) struct Selection {
     /// A principal such as User:alice or 'User:*'; the default type is User; repeatable
-    #[arg(long, value_parser = parse_principal)]
+    #[arg(long, value_parser = complete_principal)]
     principal: Vec<String>,
     /// A topic, or '*' for all; repeatable, like the other resources
     #[arg(long, value_name = "NAME")]
@@ -70,7 +71,7 @@ pub(crate) struct Selection {
     #[arg(long, value_name = "ID")]
     token: Vec<String>,
     /// The delegation tokens of this principal
-    #[arg(long, value_name = "PRINCIPAL", value_parser = parse_principal)]
+    #[arg(long, value_name = "PRINCIPAL", value_parser = complete_principal)]
     token_owner: Vec<String>,
     /// The names of the resources are prefixes
     #[arg(long)]
@@ -305,11 +306,11 @@ fn table<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Table {
     ];
     Table::of(acls, header, |it| {
         [
-            it.principal.clone(),
+            shown_principal(&it.principal),
             word(&it.permission),
             word(&it.operation),
             word(&it.resource_type),
-            it.name.clone(),
+            shown(&it.name).into(),
             word(&it.pattern),
             it.host.clone(),
         ]

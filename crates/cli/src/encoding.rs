@@ -1,28 +1,32 @@
-//! Decodes a text file, however an editor has saved it.
-//!
-//! Windows editors put a byte order mark before UTF-8, and PowerShell's `>` writes UTF-16.
+//! Decodes a text file in the encoding that its byte order mark selects.
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::Encoding;
+use ottla_formats::properties::{self, Pair};
+use ottla_operations::text_encoding;
 
-/// Decodes UTF-8 or UTF-16 and removes the byte order mark. The error is the number of the first
-/// line that is not valid UTF-8.
-pub fn decode(bytes: &[u8]) -> Result<String, usize> {
-    let (encoding, bom) = Encoding::for_bom(bytes).unwrap_or(match bytes {
-        // Without a byte order mark, rely on the first character being ASCII.
-        [0, 1..=u8::MAX, ..] => (UTF_16BE, 0),
-        [1..=u8::MAX, 0, ..] => (UTF_16LE, 0),
-        _ => (UTF_8, 0),
-    });
-    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[bom..]);
-    text.map(String::from).ok_or_else(|| {
+/// The number of a line, and its fault.
+type BadLine = (usize, String);
+
+/// Decodes UTF-8 or UTF-16, and removes the byte order mark.
+pub fn decode(bytes: &[u8]) -> Result<String, BadLine> {
+    decode_valid(bytes)?.ok_or_else(|| {
         let valid = &bytes[..Encoding::utf8_valid_up_to(bytes)];
-        1 + valid.iter().filter(|&&byte| byte == b'\n').count()
+        let line = 1 + valid.iter().filter(|&&byte| byte == b'\n').count();
+        (line, "invalid UTF-8: save the file as UTF-8".to_owned())
     })
 }
 
-/// Like [`decode`], but falls back to Latin-1, in which Java reads properties files.
-pub fn decode_or_latin1(bytes: &[u8]) -> String {
-    decode(bytes).unwrap_or_else(|_| encoding_rs::mem::decode_latin1(bytes).into_owned())
+/// Parses a properties file. It may also be in Latin-1, in which Java reads that format.
+pub fn parse_properties(bytes: &[u8]) -> Result<Vec<Pair>, BadLine> {
+    let latin1 = || encoding_rs::mem::decode_latin1(bytes).into_owned();
+    properties::parse(&decode_valid(bytes)?.unwrap_or_else(latin1))
+}
+
+fn decode_valid(bytes: &[u8]) -> Result<Option<String>, BadLine> {
+    let selected = text_encoding::select(bytes, None);
+    let (encoding, mark) = selected.map_err(|why| (1, why.to_owned()))?;
+    let text = encoding.decode_without_bom_handling_and_without_replacement(&bytes[mark..]);
+    Ok(text.map(String::from))
 }
 
 #[cfg(test)]
@@ -30,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn utf8_and_utf16_decode_with_and_without_bom() {
+    fn byte_order_mark_selects_the_encoding() {
         let text = "num.partitions=7 # ä 😀\n";
         let wide = |mark: &[u8], bytes: fn(u16) -> [u8; 2]| {
             let units = text.encode_utf16().flat_map(bytes);
@@ -41,19 +45,20 @@ mod tests {
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),
             wide(b"\xff\xfe", u16::to_le_bytes),
             wide(b"\xfe\xff", u16::to_be_bytes),
-            wide(b"", u16::to_le_bytes),
-            wide(b"", u16::to_be_bytes),
         ] {
             assert_eq!(decode(&saved), Ok(text.into()), "{saved:?}");
         }
         assert_eq!(decode(b""), Ok(String::new()));
-        assert_eq!(decode(b"a=1\nb=\xe4"), Err(2));
-        assert_eq!(decode(b"\xff\xfea"), Err(1));
+        assert_eq!(decode(b"a=1\nb=\xe4").unwrap_err().0, 2);
+        assert_eq!(decode(b"\xff\xfea").unwrap_err().0, 1);
+        let (_, why) = decode(&wide(b"", u16::to_le_bytes)).unwrap_err();
+        assert!(why.contains("without a byte order mark"), "{why}");
     }
 
     #[test]
-    fn properties_fall_back_to_latin1() {
-        assert_eq!(decode_or_latin1(b"a=\xe4"), "a=ä");
-        assert_eq!(decode_or_latin1("a=ä".as_bytes()), "a=ä");
+    fn properties_may_be_in_latin1() {
+        for saved in [&b"a=\xe4"[..], "a=ä".as_bytes()] {
+            assert_eq!(parse_properties(saved).unwrap()[0].value, "ä");
+        }
     }
 }

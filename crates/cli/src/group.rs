@@ -9,6 +9,7 @@ use ottla_client::admin::{
     DeleteGroup, DeleteGroupOffsets, DeleteShareGroupOffsets, DescribeGroup, RemoveMember, Resource,
 };
 use ottla_machine::{CollectBTree, quoted};
+use ottla_operations::names;
 use ottla_operations::records::Position;
 use ottla_operations::reset::{self, Plan, Request, Target};
 use ottla_operations::selection::Selection;
@@ -70,6 +71,7 @@ pub(crate) enum Command {
     )]
     Config {
         /// The group; it need not exist
+        #[arg(value_parser = names::parse)]
         group: String,
         #[command(flatten)]
         options: configs::Options,

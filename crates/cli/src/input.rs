@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use ottla_formats::properties::{self, Pair};
+use ottla_formats::properties::Pair;
 
 use crate::encoding;
 use crate::error::{Error, Result};
@@ -43,14 +43,13 @@ pub fn read(path: &Path) -> Result<Vec<u8>> {
 /// Reads a UTF-8 or UTF-16 file, without its byte order mark and with `\n` for every line break.
 pub fn read_text(path: &Path) -> Result<String> {
     let text = encoding::decode(&read(path)?);
-    let text = text.map_err(|line| at(path, line, "invalid UTF-8: save the file as UTF-8"))?;
+    let text = text.map_err(|(line, why)| at(path, line, why))?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Reads a Java properties file.
 pub fn read_properties(path: &Path) -> Result<Vec<Pair>> {
-    let text = encoding::decode_or_latin1(&read(path)?);
-    properties::parse(&text).map_err(|(line, why)| at(path, line, why))
+    encoding::parse_properties(&read(path)?).map_err(|(line, why)| at(path, line, why))
 }
 
 /// An error in a line of a file.

@@ -9,6 +9,7 @@
 mod acl;
 mod bench;
 mod brokers;
+mod client_properties;
 mod cluster;
 mod command;
 mod configs;

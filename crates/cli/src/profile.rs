@@ -8,12 +8,13 @@ use ottla_machine::CollectBTree;
 use ottla_operations::connection::{BOOTSTRAP, is_secret, setting_name};
 use serde::Serialize;
 
+use crate::client_properties;
 use crate::context::{Cluster, Context};
 use crate::error::{Error, Failures, Result};
 use crate::flags::parse_pair;
 use crate::output::Table;
 use crate::profile_file::{Profile, Source, Store};
-use crate::target::{Target, parse_settings, read_client_properties};
+use crate::target::{Target, parse_settings};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -231,12 +232,13 @@ fn set(store: &Store, arguments: &Set, cx: &Context) -> Result {
 
 /// The settings in the arguments, in ascending order of precedence.
 fn new_settings(arguments: &Set, cx: &Context) -> Result<Vec<(&'static str, (Source, String))>> {
+    let given = parse_settings(&cx.flags.registry, &cx.flags.settings)?;
     let mut literals = match &cx.flags.command_config {
-        Some(file) => read_client_properties(file, &cx.out)?,
+        Some(file) => client_properties::read(file, &given, &cx.out)?,
         None => Vec::new(),
     };
     literals.extend(cx.flags.bootstrap.clone().map(|it| (BOOTSTRAP, it)));
-    literals.extend(parse_settings(&cx.flags.registry, &cx.flags.settings)?);
+    literals.extend(given);
     let literals = literals
         .into_iter()
         .map(|(key, it)| (key, (Source::Literal, it)));

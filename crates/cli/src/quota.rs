@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use ottla_client::admin::{AlterQuotas, ListQuotas, QuotaEntity};
 use ottla_machine::CollectBTree;
+use ottla_operations::names;
 use ottla_operations::units::{count, parse_bytes};
 use serde::Serialize;
 
@@ -82,6 +83,8 @@ impl Entity {
 fn check_names(entity: &QuotaEntity) -> Result {
     for (kind, name) in entity {
         let name = name.as_deref().unwrap_or_default();
+        let never = |why| Error::usage(format!("--{kind} would never match, because {why}"));
+        names::parse(name).map_err(never)?;
         let advice = match name.split_once(':') {
             Some((prefix, user)) if kind == "user" && prefix.eq_ignore_ascii_case("user") => {
                 format!("a quota names a user without its type, as in --user {user}")
@@ -119,7 +122,8 @@ fn table(quotas: &[Quota]) -> Table {
         ["USER", "CLIENT-ID", "IP", "QUOTA", "VALUE"],
         |it| {
             let [user, client_id, ip] = KINDS.map(|kind| match it.entity.get(kind) {
-                Some(name) => name.clone().unwrap_or_else(|| "(default)".into()),
+                Some(Some(name)) => names::shown(name).into(),
+                Some(None) => "(default)".into(),
                 None => String::new(),
             });
             [user, client_id, ip, it.quota.clone(), it.value.to_string()]

@@ -14,8 +14,8 @@ use ottla_client::Setting;
 use ottla_operations::connection::{BOOTSTRAP, Connection, is_secret, setting_name};
 use ottla_operations::schemas;
 use ottla_schema_client::Registry;
-use ottla_settings::providers::resolve_client_file;
 
+use crate::client_properties::{self, IDENTITIES};
 use crate::error::{Error, Result};
 use crate::flags::{Flags, parse_pair};
 use crate::input;
@@ -44,9 +44,6 @@ const REGISTRY_VARIABLES: [(&str, &str); 3] = [
 
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
-
-/// A command that took these from an application's file would commit its offsets or fence it.
-const IDENTITIES: [&str; 3] = ["group.id", "transactional.id", "group.instance.id"];
 
 /// What the user has specified about a cluster.
 #[derive(Clone, Debug, Default)]
@@ -177,8 +174,9 @@ impl Target {
             (read_only, cluster_id) = (profile.read_only, profile.cluster_id);
         }
         connection.overlay(self.variables(Variables::BelowFile))?;
+        let given = parse_settings(&self.registry, &self.settings)?;
         if let Some(file) = &self.command_config {
-            connection.overlay(read_client_properties(file, out)?)?;
+            connection.overlay(client_properties::read(file, &given, out)?)?;
         }
         connection.overlay(self.variables(Variables::AboveFile))?;
         connection.retain(|it| !IDENTITIES.contains(&it.name));
@@ -189,7 +187,7 @@ impl Target {
                 self.bootstrap.as_deref().unwrap_or(DEFAULT_BOOTSTRAP),
             )?;
         }
-        connection.overlay(parse_settings(&self.registry, &self.settings)?)?;
+        connection.overlay(given)?;
         if let Some(timeout) = self.timeout {
             for name in [
                 "default.api.timeout.ms",
@@ -328,39 +326,4 @@ fn parse_setting(pair: &str) -> Result<(&'static str, String)> {
         _ => return Ok((name, value)),
     };
     Err(Error::usage(format!("-X cannot set {name}: {why}")))
-}
-
-/// Reads the client settings in a file. An application's file also has settings that this client
-/// does not know. They are skipped, unless they concern security. Placeholders are resolved.
-pub(crate) fn read_client_properties(
-    file: &Path,
-    out: &Output,
-) -> Result<Vec<(&'static str, String)>> {
-    let mut settings = Vec::new();
-    let is_used = |key: &str| setting_name(key).is_ok_and(|it| !IDENTITIES.contains(&it));
-    let pairs = resolve_client_file(input::read_properties(file)?, is_used);
-    for pair in pairs.map_err(|(line, why)| input::at(file, line, why))? {
-        match setting_name(&pair.key) {
-            Ok(name) if IDENTITIES.contains(&name) => {}
-            Ok(name) => settings.push((name, pair.value)),
-            Err(why)
-                if ["ssl.", "sasl.", "security."]
-                    .iter()
-                    .any(|it| pair.key.starts_with(it)) =>
-            {
-                return Err(input::at(file, pair.line, why));
-            }
-            Err(_) if pair.key.ends_with("serializer") => {}
-            // A line without a value may be a stray part of a password.
-            Err(_) if pair.value.is_empty() => {
-                out.warn(input::at(
-                    file,
-                    pair.line,
-                    "ignoring a line that is not KEY=VALUE",
-                ));
-            }
-            Err(why) => out.warn(input::at(file, pair.line, format!("ignoring {why}"))),
-        }
-    }
-    Ok(settings)
 }

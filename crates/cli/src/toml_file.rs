@@ -9,8 +9,7 @@ use crate::encoding::decode;
 
 /// Returns the file's pairs. The error is a line number and a message.
 pub fn parse(bytes: &[u8]) -> Result<Vec<Pair>, (usize, String)> {
-    let text = &decode(bytes)
-        .map_err(|line| (line, "invalid UTF-8: save the file as UTF-8".to_owned()))?;
+    let text = &decode(bytes)?;
     let table = DeTable::parse(text).map_err(|error| {
         let span = error.span().unwrap_or_default();
         let message = error.message().replace('\n', " ");

@@ -8,6 +8,7 @@ use ottla_client::admin::{
     DeleteScramCredential, ListScramCredentials, ScramCredentialListing, SetScramPassword,
 };
 use ottla_machine::quoted;
+use ottla_operations::names;
 use serde_json::json;
 
 use crate::context::Context;
@@ -47,6 +48,7 @@ pub(crate) enum Command {
 Replacing a password needs confirmation.")]
 pub(crate) struct Add {
     /// The user
+    #[arg(value_parser = names::parse)]
     name: String,
     /// The mechanism with which the user logs in
     #[arg(long, value_parser = MECHANISMS, ignore_case = true, default_value = MECHANISMS[1])]
@@ -81,7 +83,7 @@ pub(crate) fn run(command: Command, cx: &Context) -> Result {
 fn table(credentials: &[ScramCredentialListing]) -> Table {
     Table::of(credentials, ["USER", "MECHANISM", "ITERATIONS"], |it| {
         [
-            it.user.clone(),
+            names::shown(&it.user).into(),
             it.mechanism.clone(),
             it.iterations.to_string(),
         ]

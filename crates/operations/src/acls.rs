@@ -5,8 +5,25 @@ use std::net::IpAddr;
 
 use ottla_client::admin::{Acl, PatternType, ResourceType};
 
-/// Completes and checks a principal. A name without a type is a user.
+use crate::names;
+
+/// Completes and checks the principal of a new ACL or token.
 pub fn parse_principal(text: &str) -> Result<String, String> {
+    let principal = complete_principal(text)?;
+    for part in principal.splitn(2, ':') {
+        names::parse(part).map_err(|why| format!("this would never match, because {why}"))?;
+    }
+    Ok(principal)
+}
+
+/// A principal for a list, with quotes around a part that could pass for another.
+pub fn shown_principal(principal: &str) -> String {
+    let parts: Vec<_> = principal.splitn(2, ':').map(names::shown).collect();
+    parts.join(":")
+}
+
+/// Completes a principal that selects existing ACLs. A name without a type is a user.
+pub fn complete_principal(text: &str) -> Result<String, String> {
     match text.split_once(':').unwrap_or(("User", text)) {
         (kind, name) if kind.is_empty() || name.is_empty() => {
             Err("expected NAME or TYPE:NAME".into())
@@ -18,8 +35,8 @@ pub fn parse_principal(text: &str) -> Result<String, String> {
     }
 }
 
-/// Fails if no request can match the ACL. Returns a warning if it has an asterisk that is no
-/// wildcard, in a name that may contain one.
+/// Fails if no request can match the ACL. Returns a warning if a name is legal but probably
+/// not meant literally, such as one with an asterisk.
 pub fn check(acl: &Acl) -> Result<Option<String>, String> {
     let Acl {
         principal,
@@ -28,6 +45,8 @@ pub fn check(acl: &Acl) -> Result<Option<String>, String> {
         ..
     } = acl;
     parse_principal(principal).map_err(|why| format!("the principal {principal}: {why}"))?;
+    names::parse(name).map_err(|why| format!("the name would never match, because {why}"))?;
+    names::parse(host).map_err(|why| format!("the host would never match, because {why}"))?;
     let address = host.split_once('/').map_or(&**host, |it| it.0);
     if host != "*" && address.parse::<IpAddr>().is_err() {
         return Err(format!(
@@ -48,12 +67,31 @@ pub fn check(acl: &Acl) -> Result<Option<String>, String> {
             ));
         }
         (false, true) => return Ok(Some(format!("{name} matches only itself: {advice}"))),
+        (false, false) if name.contains(',') && acl.resource_type != ResourceType::User => {
+            return Ok(Some(format!("{name} {NO_LIST}")));
+        }
         (_, false) => {}
     }
-    let is_pattern = principal.contains('*') && !principal.ends_with(":*");
-    Ok(is_pattern.then(|| {
-        format!("{principal} matches only itself: the only wildcard for principals is User:*")
-    }))
+    Ok(doubt(principal).map(|why| format!("{principal} {why}")))
+}
+
+const NO_LIST: &str = "is one name, not a list: add an ACL for each name";
+
+fn doubt(principal: &str) -> Option<&'static str> {
+    let (kind, name) = principal.split_once(':')?;
+    // The name of a certificate is a list of attributes, such as `CN=dana,OU=ops`.
+    let is_distinguished = name.contains('=');
+    if name.contains('*') && name != "*" {
+        Some("matches only itself: the only wildcard for principals is User:*")
+    } else if kind != "User" {
+        Some("matches no user: the principal of a user starts with User:")
+    } else if is_distinguished && (name.contains(", ") || name.contains(" = ")) {
+        Some("may match no certificate: brokers write no spaces between the parts of its name")
+    } else if !is_distinguished && name.contains(',') {
+        Some(NO_LIST)
+    } else {
+        None
+    }
 }
 
 #[cfg(test)]
@@ -74,6 +112,15 @@ mod tests {
             ("User:a", Topic, "a,b", Literal, "*", Err(())),
             ("User:a", Topic, "a", Literal, "localhost", Err(())),
             ("user:a", Topic, "a", Literal, "*", Err(())),
+            ("User:a ", Topic, "a", Literal, "*", Err(())),
+            ("User: a", Topic, "a", Literal, "*", Err(())),
+            (" User:a", Topic, "a", Literal, "*", Err(())),
+            ("User:a", Group, "a\u{a0}", Literal, "*", Err(())),
+            ("User:CN=a b,OU=c", Topic, "a", Literal, "*", Ok(false)),
+            ("User:CN=a, OU=c", Topic, "a", Literal, "*", Ok(true)),
+            ("User:a,b", Topic, "a", Literal, "*", Ok(true)),
+            ("Users:a", Topic, "a", Literal, "*", Ok(true)),
+            ("User:a", Group, "a,b", Literal, "*", Ok(true)),
             ("User:a", Group, "app*", Literal, "*", Ok(true)),
             ("User:a", Group, "*", Prefixed, "*", Ok(true)),
             ("User:app-*", Group, "a b", Literal, "::1", Ok(true)),

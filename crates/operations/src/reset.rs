@@ -14,6 +14,7 @@ use ottla_client::{Admin, Builder, Consumer, Error, ErrorCode, ErrorKind, Start,
 use ottla_machine::{CollectBTree, quoted};
 use serde::Serialize;
 
+use crate::names;
 use crate::records::{Position, Searches, first_since};
 use crate::selection::{self, Selection};
 use crate::units::count;
@@ -133,6 +134,9 @@ pub async fn current(
 /// Computes the new offsets without changing anything.
 pub async fn plan(admin: &Admin, reader: Reader, request: &Request) -> Result<Plan, Error> {
     let (description, old) = current(admin, &request.group).await?.unzip();
+    if description.is_none() {
+        names::parse(&request.group).map_err(|why| Error::invalid(format!("the group {why}")))?;
+    }
     let old = old.unwrap_or_default();
     let share = description
         .as_ref()

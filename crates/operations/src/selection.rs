@@ -1,12 +1,15 @@
 //! Selects topics and partitions the way people name them: `TOPIC`, `TOPIC:0,1` or a pattern.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::str::FromStr;
 
 use ottla_client::admin::{DescribeTopics, PartitionDescription};
 use ottla_client::{Admin, Error, TopicPartition};
 use ottla_machine::CollectBTree;
 use regex_lite::Regex;
+
+use crate::names;
 
 /// A regular expression that has to match a whole name.
 #[derive(Clone, Debug)]
@@ -46,6 +49,30 @@ impl Selection {
         Selection { topic, partitions }
     }
 
+    /// Parses selections that commas or spaces separate, such as `orders:0, 1, refunds`.
+    pub fn parse_list(text: &str) -> Result<Vec<Selection>, String> {
+        let mut all: Vec<Selection> = Vec::new();
+        for piece in text.split(',') {
+            for (index, word) in piece.split_whitespace().enumerate() {
+                let follows_comma = index == 0;
+                let partition = word.parse().ok().filter(|it| 0 <= *it);
+                match (all.last_mut(), partition) {
+                    (Some(last), Some(partition))
+                        if follows_comma && !last.partitions.is_empty() =>
+                    {
+                        last.partitions.push(partition);
+                    }
+                    _ => all.push(word.parse()?),
+                }
+            }
+        }
+        // An empty list would select all topics.
+        match all.is_empty() && text.contains(',') {
+            true => Err("expected a topic before the comma".into()),
+            false => Ok(all),
+        }
+    }
+
     /// Whether it includes a partition.
     pub fn contains(&self, id: &TopicPartition) -> bool {
         *self.topic == *id.topic
@@ -53,19 +80,36 @@ impl Selection {
     }
 }
 
+impl fmt::Display for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.topic)?;
+        for (index, partition) in self.partitions.iter().enumerate() {
+            write!(f, "{}{partition}", if index == 0 { ':' } else { ',' })?;
+        }
+        Ok(())
+    }
+}
+
 impl FromStr for Selection {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Selection, String> {
-        let Some((topic, list)) = text.split_once(':') else {
-            return Ok(Selection::new(text, Vec::new()));
+        let (topic, list) = text.split_once(':').unzip();
+        let topic = names::parse(topic.unwrap_or(text))?;
+        if topic.contains([',', ' ']) {
+            return Err(format!(
+                "{topic:?} is not one topic: select each topic separately"
+            ));
+        }
+        let Some(list) = list else {
+            return Ok(Selection::new(&topic, Vec::new()));
         };
         let partitions = list
             .split(',')
             .map(|it| it.trim().parse().ok().filter(|it| *it >= 0));
         let partitions: Option<Vec<i32>> = partitions.collect();
         let partitions = partitions.ok_or("expected TOPIC, or TOPIC:0,1 for some partitions")?;
-        Ok(Selection::new(topic, partitions))
+        Ok(Selection::new(&topic, partitions))
     }
 }
 
@@ -122,8 +166,17 @@ mod tests {
             summarize(&ids).parse(),
             Ok(Selection::new("a", vec![2, 10]))
         );
-        for text in ["a:", "a:-1", "a:1,", "a:x", "a:99999999999"] {
+        for text in ["a:", "a:-1", "a:1,", "a:x", "a:99999999999", "a,b", "a "] {
             assert!(text.parse::<Selection>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn commas_separate_topics_and_partitions() {
+        let all = Selection::parse_list(" a, b,c:0, 1,2 7, d:3,").unwrap();
+        let all: Vec<_> = all.iter().map(Selection::to_string).collect();
+        assert_eq!(all, ["a", "b", "c:0,1,2", "7", "d:3"]);
+        assert_eq!(Selection::parse_list(""), Ok(Vec::new()));
+        assert!(Selection::parse_list(",").is_err());
     }
 }

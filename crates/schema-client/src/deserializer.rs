@@ -165,8 +165,10 @@ impl Deserializer {
         payload: &'a [u8],
         expected: &str,
     ) -> Result<&'a [u8]> {
+        let full_name = expected.trim_start_matches('.');
+        let may_be = || writer.schema.alternative_message(payload).as_deref() == Some(full_name);
         let why = match writer.schema.split_message(payload) {
-            Ok((name, bytes)) if name == expected.trim_start_matches('.') => return Ok(bytes),
+            Ok((name, bytes)) if name == full_name || may_be() => return Ok(bytes),
             Ok((name, _)) => format!("its message is {name}, not {expected}"),
             Err(error) => error.to_string(),
         };

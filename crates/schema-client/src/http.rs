@@ -12,11 +12,10 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ottla_oauth::HttpSettings;
 use ottla_oauth::client::{agent_at, describe, read_limited};
-use ottla_oauth::{Endpoint, HttpSettings};
 use ottla_pki::ClientKeys;
 use ottla_sasl::Secret;
-use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use ureq::http::{Method, Request, Response};
@@ -25,6 +24,7 @@ use ureq::{Agent, AsSendBody, Body, Timeout};
 use crate::error::{Error, ErrorKind, Result};
 use crate::limits::{BACKOFF, MAX_BACKOFF, MAX_TIMEOUT, MESSAGE_CHARS, RESPONSE_BYTES};
 use crate::settings::{Credentials, Settings};
+use crate::url::{Url, invalid};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const ACCEPT: &str = "application/vnd.schemaregistry.v1+json, application/json";
@@ -55,9 +55,8 @@ struct Failure {
 
 impl Servers {
     pub fn new(settings: &Settings, address: Option<SocketAddr>) -> Result<Servers> {
-        let urls = settings.urls.expose().split(',').map(str::trim);
-        let servers = urls.filter(|it| !it.is_empty());
-        let servers = servers.map(|url| Server::parse(url, settings.credentials.as_ref()));
+        let urls = Url::parse_list(settings.urls.expose())?.into_iter();
+        let servers = urls.map(|url| Server::new(url, settings.credentials.as_ref()));
         let servers = servers.collect::<Result<Vec<_>>>()?;
         if servers.is_empty() {
             return Err(invalid("its URL is missing; write http://HOST:PORT"));
@@ -141,23 +140,11 @@ impl Servers {
 }
 
 impl Server {
-    fn parse(url: &str, credentials: Option<&Credentials>) -> Result<Server> {
-        let (scheme, rest) = url.split_once("://").unwrap_or_default();
-        if !["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) {
-            return Err(invalid("each URL must start with http:// or https://"));
-        }
-        // Splitting at the last @ keeps a password with a slash in it out of messages.
-        let (own, address) = match rest.rsplit_once('@') {
-            Some((info, address)) => (Some(user_info(info)?), address),
-            None => (None, rest),
-        };
-        if address.contains(['?', '#']) {
-            return Err(invalid("a URL cannot have a query or a fragment"));
-        }
-        let endpoint = Endpoint::parse(&format!("{scheme}://{address}")).map_err(invalid)?;
+    fn new(url: Url, credentials: Option<&Credentials>) -> Result<Server> {
+        let credentials = url.credentials.as_ref().or(credentials);
         Ok(Server {
-            url: endpoint.to_string().trim_end_matches('/').to_owned(),
-            authorization: own.as_ref().or(credentials).map(header).transpose()?,
+            authorization: credentials.map(header).transpose()?,
+            url: url.public,
         })
     }
 
@@ -311,18 +298,6 @@ fn is_unsent(error: &ureq::Error) -> bool {
     }
 }
 
-fn user_info(info: &str) -> Result<Credentials> {
-    let decode = |text| {
-        let decoded = percent_decode_str(text).decode_utf8();
-        decoded.map_err(|_| invalid("the credentials in a URL must be percent-encoded UTF-8"))
-    };
-    let (user, password) = info.split_once(':').unwrap_or((info, ""));
-    Ok(Credentials::Basic {
-        user: decode(user)?.into_owned(),
-        password: decode(password)?.into_owned().into(),
-    })
-}
-
 fn header(credentials: &Credentials) -> Result<Secret> {
     match credentials {
         Credentials::Basic { user, .. } if user.contains(':') => {
@@ -339,8 +314,4 @@ fn header(credentials: &Credentials) -> Result<Secret> {
             _ => Err(invalid("the token must be printable ASCII without spaces")),
         },
     }
-}
-
-fn invalid(why: impl std::fmt::Display) -> Error {
-    Error::new(ErrorKind::Settings, why).context("cannot use the Schema Registry")
 }

@@ -21,6 +21,7 @@ mod serializer;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod url;
 mod wire;
 
 pub use deserializer::{Decoded, Deserializer};
@@ -31,4 +32,6 @@ pub use ottla_schemas::{self as formats, Dependency, Format, Schema, Value};
 pub use registry::Registry;
 pub use serializer::{Options, Serializer, Source, Subject, Writer};
 pub use settings::{Credentials, Settings};
+#[doc(hidden)] // Only Ottla's own tools use it.
+pub use url::Url;
 pub use wire::{Part, SchemaId};

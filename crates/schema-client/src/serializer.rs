@@ -295,8 +295,9 @@ impl Writer {
     }
 
     /// Like [`Writer::encode_with`], for a caller that has a type for binary data. It returns a
-    /// warning about a string that was taken for Base64. With `is_strict`, it rejects that string,
-    /// a time that is finer than its field, and a number that its field would round.
+    /// warning about a string that was taken for Base64, or a timestamp that seems to count
+    /// seconds. With `is_strict`, it rejects that string, a time that is finer than its field, and
+    /// a number that its field would round.
     pub fn encode_checked(
         &self,
         value: &Value,
@@ -308,10 +309,13 @@ impl Writer {
             Some(caveat) if is_strict => {
                 Err(self.mismatch(format_args!("{caveat}, which a strict serializer rejects")))
             }
-            _ => Ok((
-                bytes,
-                caveats.base64.map(|it| format!("{it}: pass bytes instead")),
-            )),
+            _ => {
+                let base64 = caveats.base64.map(|it| format!("{it}: pass bytes instead"));
+                let unit = caveats
+                    .larger_unit
+                    .map(|it| format!("{it}: pass a time instead"));
+                Ok((bytes, base64.or(unit)))
+            }
         }
     }
 

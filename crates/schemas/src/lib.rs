@@ -23,7 +23,7 @@ mod value;
 pub use error::{Error, Incompatibility};
 #[doc(hidden)]
 pub use field::Field;
-pub use options::{BranchNames, BytesText, Caveats, Policy};
+pub use options::{BranchNames, BytesText, Caveats, Policy, counts_larger_unit};
 pub use reference::Dependency;
 pub use schema::{Format, Schema};
 pub use value::Value;

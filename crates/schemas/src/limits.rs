@@ -2,15 +2,13 @@
 
 /// The size of a schema's text. With JSON escapes, it must fit into a record of the default size.
 pub const SCHEMA_BYTES: usize = 400 << 10;
-/// The nesting of objects and arrays in a schema's text.
-pub const SCHEMA_DEPTH: usize = 100;
 /// The length of a chain of references.
 pub const REFERENCE_DEPTH: usize = 32;
 /// The schemas that one schema references, directly or indirectly.
 pub const DEPENDENCIES: usize = 500;
 /// The total size of those schemas.
 pub const DEPENDENCY_BYTES: usize = 8 << 20;
-/// The nesting of a value.
+/// The nesting of a value, and of the objects and arrays in a schema's text.
 pub const VALUE_DEPTH: usize = 100;
 /// The reasons that one compatibility check reports.
 pub const INCOMPATIBILITIES: usize = 100;

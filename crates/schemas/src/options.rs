@@ -44,6 +44,15 @@ pub struct Caveats {
     pub base64: Option<Error>,
     /// A time was truncated to the field's unit, or a number was rounded to the field's type.
     pub rounded: Option<Error>,
+    /// A number for a timestamp seems to count a larger unit than the field's, such as seconds.
+    pub larger_unit: Option<Error>,
+}
+
+/// Whether a time since the epoch, in units of `unit_ns`, probably counts a larger unit: it has at
+/// least nine digits, and yet it is before April 27, 1970.
+#[doc(hidden)] // Only Ottla's own tools use it.
+pub fn counts_larger_unit(number: i128, unit_ns: i64) -> bool {
+    100_000_000 <= number && number.saturating_mul(unit_ns.into()) < 10_000_000_000_000_000
 }
 
 /// The conversion that one scalar needed.
@@ -52,6 +61,7 @@ pub enum Caveat {
     Base64,
     Truncated,
     Rounded,
+    LargerUnit,
 }
 
 impl Caveats {
@@ -63,6 +73,11 @@ impl Caveats {
                 (&mut self.rounded, "the time is finer than the field's unit")
             }
             Some(Caveat::Rounded) => (&mut self.rounded, "the field's type rounds the number"),
+            Some(Caveat::LargerUnit) => (
+                &mut self.larger_unit,
+                "in the field's unit, the number is a time in 1970, so it seems to count a larger \
+                 unit such as seconds",
+            ),
         };
         slot.get_or_insert_with(|| path.error(message));
     }

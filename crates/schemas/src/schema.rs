@@ -293,6 +293,15 @@ impl Schema {
         }
     }
 
+    /// Another message than that of [`Schema::split_message`] which the record may be. Confluent's
+    /// libraries number the nested messages after a map field in two ways.
+    pub fn alternative_message(&self, payload: &[u8]) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(it) => it.alternative(payload),
+            _ => None,
+        }
+    }
+
     /// Decodes what follows the schema id in a record that was written with this schema. An Avro
     /// `reader` resolves the value to its own fields and types; the other formats ignore it.
     pub fn decode(&self, payload: &[u8], reader: Option<&Schema>) -> Result<Value, Error> {

@@ -2,6 +2,7 @@
 
 mod json;
 mod numbers;
+mod stored;
 mod text;
 
 use crate::error::Error;

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -229,6 +230,18 @@ def test_user_may_do_what_its_acls_allow(cli: Cli, server: Broker, filled: str) 
     eventually(lambda: column(cli.json("acl", "list", "--topic", filled), "operation") == ["read"])
     cli("user", "remove", "alice", "--yes")
     eventually(lambda: "alice" not in cli("user", "list"))
+
+
+def test_new_name_with_a_pasted_space_is_rejected(cli: Cli, filled: str) -> None:
+    for *command, name in (
+        ("acl", "add", "--deny", "--operation", "read", "--topic", filled, "--principal", "dana "),
+        ("acl", "add", "--deny", "--operation", "read", "--principal", "dana", "--group", " billing"),
+        ("user", "add", "dana\u200b"),
+        ("quota", "set", "producer_byte_rate=1MB", "--user", "dana "),
+        ("group", "reset", "--to", "start", "--topic", filled, "--yes", "billing\u00a0"),
+    ):
+        assert re.search("with a space|invisible character", cli.error(*command, name, code=2)), command
+    assert "no ACL matches" in cli.error("acl", "remove", "--deny", "--principal", "dana ", "--yes")
 
 
 def test_token_logs_in_until_it_is_expired(cli: Cli, server: Broker) -> None:

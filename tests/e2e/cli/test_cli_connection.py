@@ -48,6 +48,18 @@ def test_settings_before_and_after_the_command_add_up(broker: Broker, tmp_path: 
     assert "OTTLA_SASL_PASSWORD" in errors and "hunter2" not in errors
 
 
+def test_file_may_have_what_kafkas_tools_ignore(broker: Broker, tmp_path: Path) -> None:
+    cli, file = Cli(tmp_path, broker.address), tmp_path / "client.properties"
+    ignored = ["ssl.client.auth=required", "sasl.kerberos.service.name=kafka", "ssl.truststore.location=missing.jks", "sasl.mechanism=GSSAPI",
+               "client.dns.lookup=resolve_canonical_bootstrap_servers_only", "partition.assignment.strategy=org.example.Assignor"]
+    file.write_text("\n".join([*ignored, "security.protocol=PLAINTEXT", f"buffer.memory={2**31}", f"max.block.ms={2**63 - 1}"]))
+    assert cli.run("produce", "tolerant", "--value", "a", "--command-config", file).stderr.count("ignoring") == len(ignored)
+    assert cli("consume", "tolerant", "--until", "end", "--command-config", file) == "a\n"
+    for line, expected in (("security.protocl=SSL", "did you mean"), ("ssl.truststore.location=ca.pem", "would ignore it")):
+        file.write_text(line)
+        assert expected in cli.error("topic", "list", "--command-config", file, code=2)
+
+
 def test_profile_can_be_read_only_and_pinned(broker: Broker, own: Callable[..., Broker], tmp_path: Path) -> None:
     # The variables of the commands must not disturb a node.
     other = own(environment={"OTTLA_BOOTSTRAP": broker.address, "OTTLA_PROFILE": "prod"})

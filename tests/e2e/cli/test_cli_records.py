@@ -57,14 +57,15 @@ def test_json_round_trip_is_lossless(cli: Cli, broker: Any, name: str) -> None:
 
 def test_files_work_as_people_save_them(cli: Cli, name: str) -> None:
     text = "k\tä\r\n\r\n  \r\nl\tb\tc"
-    files = [cli.home / encoding for encoding in ("utf-8-sig", "utf-16", "utf-16-be")]
+    files = [cli.home / encoding for encoding in ("utf-8", "utf-8-sig", "utf-16")]
     for file in files:
         file.write_bytes(text.encode(file.name))
     cli("produce", name, *files, "-K", r"\t", "-H", "a=b")
-    cli("produce", name, "--raw", files[0])
+    cli("produce", name, "--raw", files[1])
     cli("produce", name, "--tombstone", "--key", "k")
+    assert "without a byte order mark" in cli.error("produce", name, stdin=text.encode("utf-16-be"), code=2)
     printed = cli("consume", name, "--until", "end", "--format", r"%k|%S|%h|%s\n")
-    assert printed == "k|2|a=b|ä\nl|3|a=b|b\tc\n" * 3 + f"|{files[0].stat().st_size}||\ufeff{text}\nk|-1||\n"
+    assert printed == "k|2|a=b|ä\nl|3|a=b|b\tc\n" * 3 + f"|{files[1].stat().st_size}||\ufeff{text}\nk|-1||\n"
 
 
 def test_csv_is_checked_before_its_rows_are_sent(cli: Cli, name: str) -> None:
@@ -106,8 +107,18 @@ def test_ranges_end_on_markers_and_count_records(cli: Cli, broker: Any, name: st
     assert keys("--until", -1) == keys("--count", 2) == "01"
     assert keys("--until", "2023-11-14T22:13:20.001Z") == "0"
     assert keys("--from", "2200-01-01") == keys("--partition", "1,2") == keys("--from", 99) == ""
-    assert keys("--filter", "value.n>0", "--filter", "key!=3") == "1"
+    assert keys("--filter", "value.n>0", "--filter", "key!=3") == keys("--filter", "value.n>0 and key!=3") == "1"
+    assert keys("--filter", "key=0 or value.n>2") == "03"
     assert "no partition 3" in cli.error("consume", name, "--partition", 3, code=2)
+
+
+def test_time_in_seconds_is_rejected_except_in_a_copy(cli: Cli, name: str) -> None:
+    for command in (f"consume {name} --from", f"group reset {name} --to", f"topic trim {name} --before"):
+        assert "write 1769850000000" in cli.error(*command.split(), "@1769850000", code=2)
+    assert "like seconds" in cli.error("produce", name, "--json", stdin='{"value":"a","timestamp":1769850000}', code=2)
+    cli("produce", name, "--json", stdin='{"value":"a","timestamp":"1970-01-21T11:37:30Z"}')
+    cli("produce", name, "--json", stdin=cli("consume", name, "--until", "end", "--json"))
+    assert cli("consume", name, "--until", "end", "--format", "%T ") == "1769850000 " * 2
 
 
 def test_group_commits_only_what_was_printed(cli: Cli, broker: Any, name: str) -> None:

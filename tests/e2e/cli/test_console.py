@@ -410,7 +410,7 @@ def test_slow_uploads_of_one_session_do_not_block_another(broker: Any, browser: 
 def test_offsets_are_reset_after_a_preview(browser: Browser) -> None:
     browser.perform("/topic/create", name="lagging")
     browser.perform("/topic/produce", name="lagging", json="on", lines='{"value": "v"}\n' * 10)
-    browser.perform("/group/reset", id=MARKUP, topics="lagging", to="3")
+    browser.perform("/group/reset", id=MARKUP, topics="lagging, lagging:0", to="3")
     browser.sees("lagging 0 3 10 7", "/group", id=MARKUP)
     browser.sees(MARKUP, "/groups")
     assert "read 0 records again, and skip 7 records" in browser.post("/group/reset", id=MARKUP, to="latest").text
@@ -509,7 +509,7 @@ def test_acls_and_users_are_managed(visitor: Callable[[str | None], Browser]) ->
 
 def test_acl_that_cannot_match_is_rejected(visitor: Callable[[str | None], Browser]) -> None:
     admin = visitor("admin")
-    for fields in ({"name": "pay*"}, {"host": "localhost"}, {"principal": "user:bob"}):
+    for fields in ({"name": "pay*"}, {"host": "localhost"}, {"principal": "user:bob"}, {"principal": "bob "}):
         assert "would never match" in admin.post("/acl/add", confirm="yes", **{"principal": "bob", "name": "pay", **fields}).text
 
 

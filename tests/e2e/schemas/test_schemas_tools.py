@@ -255,6 +255,44 @@ def test_undecodable_records_are_printed_as_stored(ottla: Site, name: str) -> No
     assert "--registry" not in without.on_terminal("consume", name, "--from", 3, "--until", "end")[1]
 
 
+def test_eight_bytes_are_decoded_only_with_a_schema_of_their_topic(ottla: Site, name: str) -> None:
+    data = framed(ottla.register(f"{name}-key", avro(ID, name="Account")), b"\xc0\xb8\x02")
+    for topic in (name, f"{name}-longs"):
+        ottla.send(topic, data, key_base64=base64(data))
+    [own] = ottla.json("consume", name, "--until", "end")
+    assert (own["key"], own["value_base64"]) == ({"id": 20000}, base64(data))
+    done = ottla.run("consume", f"{name}-longs", "--until", "end", "--json")
+    assert json.loads(done.stdout)["key_base64"] == base64(data) and done.stderr.count("may be a 64-bit integer") == 2
+    ottla.register("shop.Account", avro(ID, name="Account"))
+    done = ottla.run("consume", f"{name}-longs", "--until", "end", "--json")
+    record = json.loads(done.stdout)
+    assert (record["key_base64"], record["value"]) == (base64(data), {"id": 20000}) and "is decoded, but it may be" in done.stderr
+
+
+def test_ambiguous_protobuf_message_is_marked(ottla: Site, name: str) -> None:
+    text = 'syntax = "proto3"; message M { map<string, int32> m = 1; message A { string x = 1; } message B { string y = 1; } }'
+    data = framed(ottla.register(name, text, extension="proto"), b"\4\0\2\x0a\1v")
+    ottla.send(name, data)
+    done = ottla.run("consume", name, "--until", "end", "--json")
+    assert "shown as M.A, but may be M.B" in done.stderr and json.loads(done.stdout)["value_other_message"] == "M.B"
+    ottla("produce", name, "--json", stdin=done.stdout)
+    assert ottla.values(name) == [data] * 2
+
+
+def test_json_that_is_not_strict_is_read_and_copied(ottla: Site, name: str) -> None:
+    schema = ottla.register(name, '{"type":"string","type":"object"}', extension="json")
+    values = [framed(schema, b'{"id":1,%s}' % it) for it in (b'"a":NaN', b'"a":"\\ud83d"', b'"a":1,"a":2', b'"a":1e400')]
+    ottla.send(name, *values)
+    ottla("produce", f"{name}-copy", "--json", stdin=ottla("consume", name, "--until", "end", "--filter", "value.id=1", "--json"))
+    assert ottla.values(f"{name}-copy") == values
+
+
+def test_seconds_in_a_timestamp_field_are_rejected(ottla: Site, name: str) -> None:
+    ottla.register(f"{name}-value", avro({"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}))
+    assert "such as seconds" in ottla.error("produce", name, "--csv", stdin="at\n1769850000\n", code=2)
+    assert "such as seconds" in ottla.error("produce", name, "--value-schema", "latest", stdin='{"at":1769850000}', code=2)
+
+
 def test_mirror_brings_a_registry_over_with_its_ids(pair: list[Site]) -> None:
     old, new = pair
     old.register("gap", '"int"')

@@ -29,7 +29,7 @@ def notes(broker: Broker) -> str:
     return fill(broker, "notes", [{"n": 1, "note": HOSTILE}, {"n": 2, "note": ""}, {"n": 3}])
 
 
-@pytest.mark.parametrize(("encoding", "newline"), [("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-16-be", "\r")])
+@pytest.mark.parametrize(("encoding", "newline"), [("utf-8-sig", "\r\n"), ("utf-16", "\r\n"), ("utf-16", "\r")])
 def test_script_is_read_however_it_was_saved(sql: Sql, tmp_path: Path, encoding: str, newline: str) -> None:
     script = "-- a comment; with a semicolon\nSELECT 'ä;' AS a;\n\nSELECT count(*) AS b\nFROM notes\n".replace("\n", newline).encode(encoding)
     (tmp_path / "script.sql").write_bytes(script)

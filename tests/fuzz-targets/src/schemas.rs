@@ -44,6 +44,11 @@ fn exercise(schema: &Schema, version: Option<&Schema>, payload: &[u8]) {
     }
     let _ = (schema.formatted("resolved"), schema.formatted("serialized"));
     let _ = schema.decode(payload, version);
+    if let Ok(value) = Value::from_json(payload) {
+        assert_eq!(Value::from_stored_json(payload), Ok(value));
+    } else if let Ok(value) = Value::from_stored_json(payload) {
+        Value::from_stored_json(value.to_json().as_bytes()).expect("a stored value prints as JSON");
+    }
     let values = [schema.decode_lossless(payload), Value::from_json(payload)];
     for value in values.into_iter().flatten() {
         let mut record = Vec::new();

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::ProgressBar;
 use ottla_client::Blocking;
+use ottla_operations::names;
 use ottla_operations::records::{Codec, Filter, Limits, Position, Query, Scan, Template};
 use ottla_operations::selection::{Pattern, summarize};
 use ottla_operations::units::now_ms;
@@ -24,7 +25,8 @@ const HOLE_WAIT: Duration = Duration::from_secs(30);
 #[derive(Args, Debug)]
 #[command(
     after_help = r"Positions: start, end, 1500 (an offset), -10 (records), -1h, 2026-01-31T09:00:00Z
-Filters:   timeout, key=42, header.source~web, 'value.order.total>=100', value=null
+Filters:   timeout, key=42, header.source~web, 'value.order.total>=100', value=null,
+           'value.total>20 and (key=ann or key=bob)'
 Format:    %s value, %k key, %h headers, %t topic, %p partition, %o offset, %T timestamp,
            %d date and time, %S and %K lengths, %R binary length
 
@@ -67,10 +69,10 @@ pub(crate) struct Arguments {
     #[arg(long)]
     raw: bool,
     /// Join this consumer group, and commit the records that were printed
-    #[arg(short, long, conflicts_with_all = ["partition", "filter"])]
+    #[arg(short, long, conflicts_with_all = ["partition", "filter"], value_parser = names::parse)]
     group: Option<String>,
     /// Join this share group, and accept the records that were printed
-    #[arg(long, value_name = "GROUP")]
+    #[arg(long, value_name = "GROUP", value_parser = names::parse)]
     #[arg(conflicts_with_all = ["group", "partition", "filter", "from", "until", "isolation"])]
     share_group: Option<String>,
     /// Whether to hide open and aborted transactions [default: read_committed]
@@ -80,7 +82,9 @@ pub(crate) struct Arguments {
 
 fn position(text: &str) -> Result<Position, String> {
     // rpk and kcat have forms such as `5:end`, `@-1h` and `s@1000`. A time of day has colons too.
-    let is_foreign = text.contains('@') || (text.contains(':') && !text.contains(['T', ' ']));
+    let is_epoch = (text.strip_prefix('@')).is_some_and(|it| it.parse::<u64>().is_ok());
+    let has_range = text.contains(':') && !text.contains(['T', ' ']);
+    let is_foreign = has_range || (text.contains('@') && !is_epoch);
     Position::parse(text, now_ms()).map_err(|why| match is_foreign {
         true => format!(
             "{why}\n\n  tip: give each end its own flag, as in --from -1h --until end; a time in \

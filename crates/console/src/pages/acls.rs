@@ -2,7 +2,8 @@
 
 use maud::{Markup, html};
 use ottla_client::admin::{Acl, AclFilter, CreateAcls, DeleteAcls, ListAcls, Permission};
-use ottla_operations::acls;
+use ottla_operations::acls::{self, shown_principal};
+use ottla_operations::names::shown;
 use serde_json::json;
 
 use crate::fields::{Fields, link};
@@ -105,11 +106,11 @@ fn cells(visit: &Visit, acl: &Acl) -> Markup {
         .zip(values.iter().map(|it| &**it))
         .collect();
     html! {
-        td.name { strong { (printable(principal)) } }
+        td.name { strong { (shown_principal(principal)) } }
         td { (badge(if acl.permission == Permission::Allow { Tone::Good } else { Tone::Bad }, permission)) }
         td { (operation.replace('_', " ")) }
         td.name {
-            span.muted { (kind.replace('_', " ")) " " } (printable(name))
+            span.muted { (kind.replace('_', " ")) " " } (shown(name))
             @if pattern == "prefixed" { " " (badge(Tone::Neutral, "prefix")) }
         }
         td.mono { (printable(host)) }
@@ -199,7 +200,7 @@ pub async fn add(visit: &Visit) -> Result<Response, Problem> {
 pub async fn remove(visit: &Visit) -> Result<Response, Problem> {
     visit.fields.required("principal")?;
     let acl = parse(&visit.fields)?;
-    let [principal, permission, operation, kind, name, ..] = values(&acl);
+    let [principal, permission, operation, kind, name, ..] = &values(&acl);
     let action = Action {
         title: "Remove ACL",
         parent: ("ACLs", "/acls"),
@@ -209,7 +210,7 @@ pub async fn remove(visit: &Visit) -> Result<Response, Problem> {
             html! {
                 p {
                     "This removes the rule to " (permission) " " strong { (operation) } " on " (kind) " "
-                    strong { (printable(name)) } " for " strong { (printable(principal)) } ". It affects running clients."
+                    strong { (shown(name)) } " for " strong { (shown_principal(principal)) } ". It affects running clients."
                 }
             },
         ),

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use ottla_client::admin::DeleteGroup;
 use ottla_operations::records::Position;
 use ottla_operations::reset::{self, Plan, Request, Target};
+use ottla_operations::selection::Selection;
 use ottla_operations::units::now_ms;
 
 use crate::fields::link;
@@ -19,12 +20,8 @@ use crate::visit::Visit;
 pub async fn reset(visit: &Visit) -> Result<Response, Problem> {
     let (fields, id) = (&visit.fields, visit.fields.required("id")?);
     let mut flags = vec![format!("--to={}", fields.text_or("to", "earliest"))];
-    flags.extend(
-        fields
-            .text("topics")
-            .split_whitespace()
-            .map(|it| format!("--topic={it}")),
-    );
+    let topics = Selection::parse_list(fields.text("topics")).unwrap_or_default();
+    flags.extend(topics.iter().map(|it| format!("--topic={it}")));
     let plan = plan(visit, id).await;
     let action = Action {
         title: "Reset offsets",
@@ -33,7 +30,7 @@ pub async fn reset(visit: &Visit) -> Result<Response, Problem> {
         form: html! {
             .pair {
                 (form::input(fields, "To", "to", "earliest", "earliest, latest, an offset, -1h, or 2026-01-31T09:00:00Z"))
-                (form::input(fields, "Topics", "topics", "All that have offsets", "orders, or orders:0,1 for some partitions"))
+                (form::input(fields, "Topics", "topics", "All that have offsets", "Such as orders, refunds. Write orders:0,1 for some partitions."))
             }
         },
         preview: match &plan {
@@ -60,17 +57,11 @@ pub async fn reset(visit: &Visit) -> Result<Response, Problem> {
 
 async fn plan(visit: &Visit, id: &str) -> Result<Plan, Problem> {
     let to = Position::parse(visit.fields.text_or("to", "earliest"), now_ms());
-    let topics = visit
-        .fields
-        .text("topics")
-        .split_whitespace()
-        .map(str::parse);
+    let topics = Selection::parse_list(visit.fields.text("topics"));
     let request = Request {
         group: id.to_owned(),
         share: false,
-        topics: topics
-            .collect::<Result<_, String>>()
-            .map_err(Problem::invalid)?,
+        topics: topics.map_err(Problem::invalid)?,
         target: Target::To(to.map_err(Problem::invalid)?),
     };
     let reader = reset::Reader {

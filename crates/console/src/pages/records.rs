@@ -26,7 +26,7 @@ pub fn page(visit: &Visit) -> Result<Response, Problem> {
         form.stack role="search" {
             input type="hidden" name="name" value=(name);
             .search {
-                (form::input(fields, "Filter", "filter", "Any text, key=ann, value.total>20, header.NAME~text", ""))
+                (form::input(fields, "Filter", "filter", "Any text, or: key=ann and value.total>20", ""))
                 (form::field("From", "", html! {
                     input name="from" list="starts" value=(fields.raw("from")) placeholder="Newest first" autocomplete="off";
                 }))

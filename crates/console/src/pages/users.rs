@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use ottla_client::admin::{
     DeleteScramCredential, ListScramCredentials, ScramCredentialListing, SetScramPassword,
 };
+use ottla_operations::names;
 
 use crate::fields::link;
 use crate::problem::Problem;
@@ -55,7 +56,7 @@ pub async fn page(visit: &Visit) -> Result<Response, Problem> {
 
 fn cells(visit: &Visit, it: &ScramCredentialListing) -> Markup {
     html! {
-        td.name { strong { (printable(&it.user)) } }
+        td.name { strong { (names::shown(&it.user)) } }
         td { (it.mechanism) }
         td.number { (number(it.iterations)) }
         td.number {
@@ -89,6 +90,7 @@ pub async fn add(visit: &Visit) -> Result<Response, Problem> {
         ..Action::default()
     };
     let perform = async || {
+        names::parse(user).map_err(|why| Problem::invalid(format!("The user {why}.")))?;
         let is_same = |it: &ScramCredentialListing| {
             it.user == user && it.mechanism.eq_ignore_ascii_case(mechanism)
         };

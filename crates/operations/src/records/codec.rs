@@ -7,13 +7,15 @@
 //! Invariant: decoding never fails. Bytes that cannot be decoded stay as they are.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use ottla_client::{ConsumerRecord, Delivery, Outgoing, Producer, RecordHeader};
+use ottla_schema_client::formats::{BytesText, Caveats};
 use ottla_schema_client::{Error, ErrorKind, Format, Part, Registry, Schema, SchemaId, Value};
 
 use super::data_type::DataTypes;
-use super::lookups::Lookups;
+use super::lookups::{Lookups, Owner};
 use super::record::{Decoded, Draft, Encoding, Form, Record};
 
 const NEEDS_REGISTRY: &str = "the record names a schema, but there is no Schema Registry: select \
@@ -92,7 +94,8 @@ impl Codec {
             if let (Some(lookups), Some(json), Form::Decoded(it)) = (&self.lookups, json, form)
                 && let (Ok(resolved), Ok(value)) =
                     (lookups.schema(part, it.id), Value::from_json(json))
-                && let Ok(bytes) = encode(&resolved.schema, it.id, it.message.as_deref(), &value)
+                && let Ok((bytes, _)) =
+                    encode(&resolved.schema, it.id, it.message.as_deref(), &value)
             {
                 it.original.take_if(|original| **original == *bytes);
             }
@@ -124,24 +127,17 @@ impl Codec {
         let Some(id) = named_schema(stored, header) else {
             return (unchanged, Form::Stored);
         };
-        let decoded = lookups.schema(part, id).and_then(|resolved| {
-            let (value, message) = decode(&resolved.schema, stored, header)?;
-            let decoded = Decoded {
-                id,
-                format: resolved.schema.format(),
-                message,
-                original: Some(stored),
-            };
-            Ok((value.to_json().into_bytes(), decoded))
-        });
-        match decoded {
+        let warn = |problem: &dyn Display| {
+            lookups.warn(part, id, || {
+                let (topic, name) = (record.topic, name(part));
+                let place = format!("offset {} of {topic}-{}", record.offset, record.partition);
+                format!("the {name} at {place} {problem}")
+            });
+        };
+        match decode_stored(lookups, record.topic, (part, id), stored, header, &warn) {
             Ok((json, decoded)) => (Some(json.into()), Form::Decoded(decoded)),
             Err(error) => {
-                lookups.warn(part, id, || {
-                    let (topic, name) = (record.topic, name(part));
-                    let place = format!("offset {} of {topic}-{}", record.offset, record.partition);
-                    format!("the {name} at {place} is not decoded: {error}")
-                });
+                warn(&format_args!("is not decoded: {error}"));
                 (unchanged, Form::Failed(error.message))
             }
         }
@@ -235,6 +231,53 @@ fn name(part: Part) -> &'static str {
     }
 }
 
+/// Returns the JSON of a key or value that names the schema `id`, and warns if that is a guess.
+fn decode_stored<'a>(
+    lookups: &Lookups,
+    topic: &str,
+    (part, id): (Part, SchemaId),
+    stored: &'a [u8],
+    header: Option<&[u8]>,
+    warn: &dyn Fn(&dyn Display),
+) -> Result<(Vec<u8>, Decoded<'a>), Error> {
+    let schema = &lookups.schema(part, id)?.schema;
+    let (value, message) = decode(schema, stored, header)?;
+    // A 64-bit integer from 2^24 on starts like a record, and its last three bytes often decode.
+    if let (SchemaId::Id(id), None, 8) = (id, header, stored.len()) {
+        let doubt = || {
+            format!(
+                "it may be a 64-bit integer, because it has 8 bytes and schema {id} is not in {}: \
+                 select the type int64, or register the schema in that subject",
+                part.subject(topic)
+            )
+        };
+        match (lookups.owner(topic, part, id)?, part) {
+            (Owner::This, _) => {}
+            // Integers are much rarer as values than as keys.
+            (Owner::Unknown, Part::Value) => warn(&format_args!("is decoded, but {}", doubt())),
+            _ => return Err(Error::new(ErrorKind::Data, doubt())),
+        }
+    }
+    let other_message = match message {
+        Some(_) => schema.alternative_message(&SchemaId::split(stored, header)?.1),
+        None => None,
+    };
+    if let (Some(message), Some(other)) = (&message, &other_message) {
+        warn(&format_args!(
+            "is shown as {message}, but may be {other}: Confluent's libraries number the nested \
+             messages after a map field in two ways"
+        ));
+    }
+    let decoded = Decoded {
+        id,
+        format: schema.format(),
+        message,
+        other_message,
+        original: Some(stored),
+    };
+    Ok((value.to_json().into_bytes(), decoded))
+}
+
 /// Returns the value, and the name of its Protobuf message unless that is the file's first.
 fn decode(
     schema: &Schema,
@@ -264,7 +307,7 @@ fn unedited<'a>(
 ) -> Option<&'a [u8]> {
     let original = encoding.original.as_deref()?;
     let (value, message) = decode(schema, original, header).ok()?;
-    let json = |text: &[u8]| Value::from_json(text).ok();
+    let json = |text: &[u8]| Value::from_stored_json(text).ok();
     let is_same = SchemaId::of(original, header) == Some(encoding.id)
         && message == encoding.message
         && json(value.to_json().as_bytes())? == json(text)?;
@@ -276,14 +319,20 @@ fn encode_text(schema: &Schema, text: &[u8], encoding: &Encoding) -> Result<Vec<
     let value = Value::from_json(text).map_err(|why| why.to_string());
     // Malformed JSON must not pass as a string.
     let is_word = !matches!(text.trim_ascii_start(), [b'{' | b'[' | b'"', ..]);
-    value
+    let (bytes, caveats) = value
         .and_then(encode)
         .or_else(|why| match str::from_utf8(text) {
             Ok(word) if is_word && encoding.allows_bare_string => {
                 encode(Value::String(word.to_owned())).map_err(|_| why)
             }
             _ => Err(why),
-        })
+        })?;
+    match caveats.larger_unit {
+        Some(why) => Err(format!(
+            "{why}: convert it, or write a time as in 2026-01-31T09:00:00Z"
+        )),
+        None => Ok(bytes),
+    }
 }
 
 fn encode(
@@ -291,8 +340,8 @@ fn encode(
     id: SchemaId,
     message: Option<&str>,
     value: &Value,
-) -> Result<Vec<u8>, String> {
+) -> Result<(Vec<u8>, Caveats), String> {
     let mut bytes = id.to_bytes();
-    let encoded = schema.encode(value, message, &mut bytes);
-    encoded.map(|()| bytes).map_err(|why| why.to_string())
+    let caveats = schema.encode_with(value, message, BytesText::Readable, &mut bytes);
+    Ok((bytes, caveats.map_err(|why| why.to_string())?))
 }

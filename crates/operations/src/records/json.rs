@@ -15,7 +15,7 @@ use serde::de::IgnoredAny;
 
 use super::data_type::{DataType, DataTypes};
 use super::json_text::{elements, members, string};
-use super::position::parse_time;
+use super::position::{check_epoch_ms, parse_time};
 use super::record::{Decoded, Draft, Encoding, Form, Record};
 use crate::shell::is_control;
 
@@ -95,7 +95,11 @@ fn write_decoded(name: &str, json: &[u8], decoded: &Decoded<'_>, out: &mut Vec<u
     };
     out.extend(format!(",\"{name}_schema_id\":{id}").bytes());
     let original = decoded.original.map(|it| STANDARD.encode(it));
-    for (suffix, text) in [("message", &decoded.message), ("original", &original)] {
+    for (suffix, text) in [
+        ("message", &decoded.message),
+        ("other_message", &decoded.other_message),
+        ("original", &original),
+    ] {
         if let Some(text) = text {
             out.extend(format!(",\"{name}_{suffix}\":").bytes());
             write_string(text, out);
@@ -136,9 +140,16 @@ pub fn parse_typed_json(text: &str, types: DataTypes) -> Result<Draft, String> {
         let index = it.parse().ok().filter(|index| 0 <= *index);
         index.ok_or_else(|| format!("\"partition\" must be an index from 0, not {}", quoted(it)))
     });
-    let timestamp = fields.take("timestamp").map(parse_timestamp);
+    // A copy must keep its timestamp, even if the first producer has mistaken the unit.
+    let is_copy = fields.take("offset").is_some();
+    let timestamp = (fields.take("timestamp")).map(|it| parse_timestamp(it, is_copy));
     let headers = fields.take("headers").map(parse_headers);
-    for ignored in ["topic", "offset", "delivery_count"] {
+    for ignored in [
+        "topic",
+        "delivery_count",
+        "key_other_message",
+        "value_other_message",
+    ] {
         fields.take(ignored);
     }
     fields.end("a record has \"key\", \"value\", \"headers\", \"timestamp\" and \"partition\"")?;
@@ -162,11 +173,15 @@ fn parse_schema_id(text: &str) -> Option<SchemaId> {
     id.to_string().eq_ignore_ascii_case(&guid).then_some(id)
 }
 
-fn parse_timestamp(text: &str) -> Result<Option<i64>, String> {
+fn parse_timestamp(text: &str, is_copy: bool) -> Result<Option<i64>, String> {
     match (string(text), text.parse()) {
         (Some(time), _) => parse_time(&time).map(Some),
         (None, Ok(-1)) => Ok(None),
-        (None, Ok(ms @ 0..)) => Ok(Some(ms)),
+        (None, Ok(ms @ 0..)) if is_copy => Ok(Some(ms)),
+        (None, Ok(ms @ 0..)) => match check_epoch_ms(ms) {
+            Ok(ms) => Ok(Some(ms)),
+            Err(why) => Err(format!("the timestamp {why}")),
+        },
         _ => Err(format!(
             "\"timestamp\" must be milliseconds since 1970 or an RFC 3339 time, not {}",
             quoted(text)
@@ -346,6 +361,7 @@ mod tests {
                 id,
                 format: ottla_schema_client::Format::Protobuf,
                 message: Some("a.B".into()),
+                other_message: Some("a.C".into()),
                 original: Some(b"\xff"),
             };
             let record = Record {
@@ -383,6 +399,7 @@ mod tests {
             (r#"{"value":"\ud800"}"#, "Unicode"),
             (r#"{"value":"","partition":-1}"#, "\"partition\""),
             (r#"{"value":"","timestamp":1.5}"#, "\"timestamp\""),
+            (r#"{"value":"","timestamp":1769850000}"#, "like seconds"),
             (r#"{"value":"","headers":[{}]}"#, "in \"headers\""),
             (r#"{"value":"#, "at column 9"),
             (r#"{"value":1,"value_schema_id":"1"}"#, "an id or a GUID"),

@@ -1,13 +1,12 @@
-//! Splits a stream into lines, however an editor has saved it: as UTF-8 or UTF-16, with or without
-//! a byte order mark, and with LF, CRLF or CR. Other encodings pass through unchanged, unless the
-//! caller names one.
+//! Splits a stream into lines that end with LF, CRLF or CR. A byte order mark selects UTF-8 or
+//! UTF-16. Other encodings pass through unchanged, unless the caller names one.
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+
+use crate::text_encoding;
 
 /// The longest line, in bytes. It bounds the memory for input without line breaks.
 const MAX_LINE: usize = 128 << 20;
-/// How much of a first line decides whether it is UTF-16.
-const GUESS_BYTES: usize = 4096;
 
 #[derive(Default)]
 enum Form {
@@ -16,6 +15,8 @@ enum Form {
     Unknown,
     Bytes,
     Decoded(Decoder),
+    /// The stream is no text, for this reason.
+    Rejected(&'static str),
 }
 
 /// Turns chunks of input into lines. The lines do not depend on where the chunks end.
@@ -57,12 +58,14 @@ impl Lines {
         if self.buffer.len() < 3 && !self.is_ended {
             return;
         }
-        let detected = Encoding::for_bom(&self.buffer).or(self.encoding.map(|it| (it, 0)));
-        let detected = detected.or_else(|| Some((guess(&self.buffer, self.is_ended)?, 0)));
-        let Some((encoding, mark)) = detected else {
-            return;
-        };
         let first = std::mem::take(&mut self.buffer);
+        let (encoding, mark) = match text_encoding::select(&first, self.encoding) {
+            Ok(selected) => selected,
+            Err(why) => {
+                self.form = Form::Rejected(why);
+                return;
+            }
+        };
         self.form = match encoding == UTF_8 {
             true => Form::Bytes,
             false => Form::Decoded(encoding.new_decoder_without_bom_handling()),
@@ -87,8 +90,10 @@ impl Lines {
 
     /// Takes the next complete line with its number, or fails with the number of a bad line.
     pub fn take(&mut self) -> Result<Option<(usize, &[u8])>, BadLine> {
-        if matches!(self.form, Form::Unknown) {
-            return Ok(None);
+        match self.form {
+            Form::Unknown => return Ok(None),
+            Form::Rejected(why) => return Err((1, why)),
+            Form::Bytes | Form::Decoded(_) => {}
         }
         if self.start < self.buffer.len() && std::mem::take(&mut self.follows_cr) {
             self.start += usize::from(self.buffer[self.start] == b'\n');
@@ -119,27 +124,6 @@ impl Lines {
     }
 }
 
-/// The encoding of a stream without a byte order mark, or `None` if that needs more of it. One NUL
-/// does not prove UTF-16: the first line break must be UTF-16 too, or else most characters ASCII.
-fn guess(start: &[u8], is_ended: bool) -> Option<&'static Encoding> {
-    let (wide, decode): (_, fn([u8; 2]) -> u16) = match start {
-        [0, 1..=u8::MAX, ..] => (UTF_16BE, u16::from_be_bytes),
-        [1..=u8::MAX, 0, ..] => (UTF_16LE, u16::from_le_bytes),
-        _ => return Some(UTF_8),
-    };
-    let (units, odd) = start[..start.len().min(GUESS_BYTES)].as_chunks::<2>();
-    let has_break = |unit: &&[u8; 2]| unit.contains(&b'\n') || unit.contains(&b'\r');
-    let is_wide = match units.iter().find(has_break) {
-        Some(unit) => matches!(decode(*unit), 0x0a | 0x0d),
-        None if start.len() < GUESS_BYTES && !is_ended => return None,
-        None => {
-            let ascii = units.iter().filter(|it| (1..0x80).contains(&decode(**it)));
-            odd.is_empty() && units.len() < 2 * ascii.count()
-        }
-    };
-    Some(if is_wide { wide } else { UTF_8 })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,20 +143,17 @@ mod tests {
     #[test]
     fn every_encoding_and_chunk_size_gives_the_same_lines() {
         let expected = ["a😀", "", "b", "c", "", "ä"].map(|it| it.as_bytes().to_vec());
-        for mark in ["", "\u{feff}"] {
-            for end in ["", "\n", "\r\n"] {
-                let text = format!("{mark}a😀\r\n\r\nb\rc\n\nä{end}");
-                let wide =
-                    |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
-                let forms = [
-                    text.clone().into_bytes(),
-                    wide(u16::to_le_bytes),
-                    wide(u16::to_be_bytes),
-                ];
-                for (input, size) in forms
-                    .iter()
-                    .flat_map(|it| (1..9).map(move |size| (it, size)))
-                {
+        for end in ["", "\n", "\r\n"] {
+            let text = format!("\u{feff}a😀\r\n\r\nb\rc\n\nä{end}");
+            let wide = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+            let forms: [Vec<u8>; 4] = [
+                text.as_bytes().into(),
+                text.as_bytes()[3..].into(),
+                wide(u16::to_le_bytes),
+                wide(u16::to_be_bytes),
+            ];
+            for input in &forms {
+                for size in 1..9 {
                     assert_eq!(
                         split(input, size),
                         Ok(expected.to_vec()),
@@ -184,22 +165,11 @@ mod tests {
     }
 
     #[test]
-    fn nul_bytes_alone_do_not_select_utf16() {
-        for input in [
-            &b"a\0bc\nde\nfgh"[..],
-            b"\0a\nb",
-            b"a\0b\nc",
-            b"a\0bc",
-            b"a\0b",
-        ] {
-            let expected = input.split(|it| *it == b'\n').map(<[u8]>::to_vec);
-            for size in 1..6 {
-                assert_eq!(split(input, size), Ok(expected.clone().collect()));
-            }
-        }
-        for length in [1, GUESS_BYTES] {
-            let expected = vec![vec![b'a'; length]];
-            assert_eq!(split(&b"a\0".repeat(length), 1000), Ok(expected));
+    fn utf16_without_a_byte_order_mark_is_rejected() {
+        for size in 1..5 {
+            assert_eq!(split(b"a\0\n\0", size), Err(1));
+            assert_eq!(split(b"\0a\0\n", size), Err(1));
+            assert_eq!(split(b"ab\0\n", size), Ok(vec![b"ab\0".to_vec()]));
         }
     }
 

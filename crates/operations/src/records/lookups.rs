@@ -3,7 +3,7 @@
 //! Invariant: neither an outage of the registry nor a topic of arbitrary binary data costs a
 //! request for each record.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,8 @@ const PAUSE: Duration = Duration::from_secs(10);
 const MISSES: u32 = 100;
 /// Each schema gets one warning for keys and one for values, up to this many in all.
 const WARNINGS: usize = 10;
+/// The most schemas whose subjects are cached.
+const CACHED_SUBJECTS: usize = 1000;
 
 #[derive(Debug)]
 pub(super) struct Lookups {
@@ -27,6 +29,8 @@ struct State {
     /// Binary keys must not delay the schemas of the values.
     keys: Misses,
     values: Misses,
+    /// The subjects of a schema, and the time of their lookup.
+    subjects: HashMap<i32, (Instant, Result<Vec<String>>)>,
     has_missed: bool,
     warned: HashSet<(Part, SchemaId)>,
     warnings: Vec<String>,
@@ -37,6 +41,33 @@ struct Misses {
     count: u32,
     /// The start of a pause, and its reason.
     pause: Option<(Instant, Error)>,
+}
+
+/// The topic to which the subjects of a schema belong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Owner {
+    This,
+    /// Only other topics, or only the other part of this one.
+    Other,
+    /// A subject names no topic, as with `RecordNameStrategy`.
+    Unknown,
+}
+
+impl Owner {
+    fn of(subjects: &[String], topic: &str, part: Part) -> Owner {
+        let names_part =
+            |subject: &String| subject.ends_with("-key") || subject.ends_with("-value");
+        let prefix = format!("{topic}-");
+        // `TopicRecordNameStrategy` appends the record's name.
+        let names_record = |subject: &String| subject.starts_with(&prefix) && !names_part(subject);
+        if subjects.contains(&part.subject(topic)) || subjects.iter().any(names_record) {
+            Owner::This
+        } else if !subjects.is_empty() && subjects.iter().all(names_part) {
+            Owner::Other
+        } else {
+            Owner::Unknown
+        }
+    }
 }
 
 impl State {
@@ -87,6 +118,34 @@ impl Lookups {
         };
         let pause = Some((Instant::now(), Error::new(ErrorKind::Schema, reason)));
         *state.misses(part) = Misses { count: 0, pause };
+        result
+    }
+
+    /// Relates a schema to the keys or values of a topic, by the names of its subjects.
+    pub(super) fn owner(&self, topic: &str, part: Part, id: i32) -> Result<Owner> {
+        let owner = |subjects: &Result<Vec<String>>| match subjects {
+            Ok(subjects) => Ok(Owner::of(subjects, topic, part)),
+            Err(error) => Err(error.clone()),
+        };
+        if let Some((time, subjects)) = self.state().subjects.get(&id) {
+            let cached = owner(subjects);
+            // The topic's subject may get the schema later.
+            if matches!(cached, Ok(Owner::This)) || time.elapsed() < PAUSE {
+                return cached;
+            }
+        }
+        let subjects = match self.registry.uses(id, true) {
+            Ok(uses) => Ok(uses.into_iter().map(|(subject, _)| subject).collect()),
+            Err(error) if error.kind == ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(error),
+        };
+        let result = owner(&subjects);
+        let mut state = self.state();
+        state.has_missed |= subjects.is_err();
+        if CACHED_SUBJECTS <= state.subjects.len() {
+            state.subjects.clear();
+        }
+        state.subjects.insert(id, (Instant::now(), subjects));
         result
     }
 

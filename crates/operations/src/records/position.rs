@@ -1,8 +1,12 @@
 //! Places in a partition and points in time, as people write them.
 
 use ottla_machine::quoted;
+use ottla_schema_client::formats::counts_larger_unit;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+
+/// The first number with 15 digits. As milliseconds, it is after the year 5000.
+const FIRST_FINER_TIME: i64 = 100_000_000_000_000;
 
 /// A place in each partition of a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,7 +45,7 @@ impl Position {
             ("start" | "earliest" | "beginning", _) => Ok(Position::Start),
             ("end" | "latest", _) => Ok(Position::End),
             _ if is_number(text) => number(text).map(Position::Offset),
-            (_, ("@", ms)) if is_number(ms) => number(ms).map(Position::Time),
+            (_, ("@", ms)) if is_number(ms) => check_epoch_ms(number(ms)?).map(Position::Time),
             (_, ("-", count)) if is_number(count) => Ok(Position::Last(number(count)? as u64)),
             (_, ("-", duration)) => {
                 let ago = humantime::parse_duration(duration).map_err(|_| invalid())?;
@@ -52,6 +56,26 @@ impl Position {
             _ => Err(invalid()),
         }
     }
+}
+
+/// Checks a time that a person has typed as a number. Other tools count seconds or microseconds,
+/// which would silently select all records or none.
+pub(super) fn check_epoch_ms(ms: i64) -> Result<i64, String> {
+    if counts_larger_unit(ms.into(), 1_000_000) {
+        return Err(format!(
+            "{ms} looks like seconds, but a time is in milliseconds: write {ms}000 or {}, or {} if \
+             you mean 1970",
+            format_time(ms * 1000),
+            format_time(ms)
+        ));
+    }
+    if FIRST_FINER_TIME <= ms {
+        return Err(format!(
+            "{ms} looks like microseconds or nanoseconds, but a time is in milliseconds: write its \
+             first 13 digits"
+        ));
+    }
+    Ok(ms)
 }
 
 /// Rewrites the other accepted forms of a time in RFC 3339.
@@ -133,6 +157,22 @@ mod tests {
         for text in ["", "-", "é", "1h", "+1", huge, "2026-01-31T09:00:00"] {
             assert!(Position::parse(text, 0).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn time_in_another_unit_is_rejected() {
+        let parse = |text| Position::parse(text, 0);
+        assert_eq!(
+            parse("@1769850000000"),
+            Ok(Position::Time(1_769_850_000_000))
+        );
+        let error = parse("@1769850000").unwrap_err();
+        assert!(error.contains("1769850000000 or 2026-01-31T09"), "{error}");
+        assert!(
+            parse("@1769850000000000")
+                .unwrap_err()
+                .contains("microseconds")
+        );
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub struct Decoded<'a> {
     pub format: Format,
     /// The Protobuf message, unless it is the schema's first.
     pub message: Option<String>,
+    /// Another Protobuf message that the record may be instead.
+    pub other_message: Option<String>,
     /// The stored bytes, unless encoding the JSON is known to give them again.
     pub original: Option<&'a [u8]>,
 }

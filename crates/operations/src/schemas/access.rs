@@ -5,10 +5,9 @@
 //! - Kafka's credentials are sent only with `SASL_INHERIT`, and only over HTTPS or loopback.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use ottla_sasl::JaasEntry;
-use ottla_schema_client::{Credentials, Error, ErrorKind, Result, Settings};
+use ottla_schema_client::{Credentials, Error, ErrorKind, Result, Settings, Url};
 
 /// The setting with the registry's URLs.
 pub const URL: &str = "schema.registry.url";
@@ -94,12 +93,10 @@ impl Access {
     pub fn forget_credentials(&mut self) {
         self.0
             .retain(|name, _| *name == SOURCE || !name.contains(".auth."));
-        if let Some(urls) = self.0.get_mut(URL) {
-            let public = |url: &str| match (url.split_once("://"), url.rsplit_once('@')) {
-                (Some((scheme, _)), Some((_, address))) => format!("{scheme}://{address}"),
-                _ => url.to_owned(),
-            };
-            *urls = urls.split(',').map(public).collect::<Vec<_>>().join(",");
+        // No client sends anything to URLs that do not parse.
+        if let Some(Ok(urls)) = self.url().map(Url::parse_list) {
+            let public: Vec<String> = urls.into_iter().map(|it| it.public).collect();
+            self.set(URL, public.join(","));
         }
     }
 
@@ -122,7 +119,7 @@ impl Access {
         if !self.inherits() {
             return Ok(Some(settings));
         }
-        if !urls.split(',').all(is_private) {
+        if !Url::parse_list(urls)?.iter().all(Url::is_private) {
             return Err(invalid(format!(
                 "{SOURCE}=SASL_INHERIT would send the Kafka password without encryption: use an \
                  https:// URL, or set {USER_INFO}"
@@ -145,20 +142,6 @@ pub(crate) fn is_client_key(name: &str) -> bool {
     let name = name.strip_prefix(PREFIX).unwrap_or(name);
     let starts = ["ssl.keystore.", "ssl.key.", "ssl.certificate."];
     starts.iter().any(|it| name.starts_with(it))
-}
-
-/// Whether the network cannot read a request to this URL.
-fn is_private(url: &str) -> bool {
-    let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();
-    let address = rest.rsplit('@').next().unwrap_or_default();
-    let host = match address.strip_prefix('[') {
-        Some(bracketed) => bracketed.split(']').next(),
-        None => address.split([':', '/']).next(),
-    };
-    let host = host.unwrap_or_default();
-    scheme.eq_ignore_ascii_case("https")
-        || host.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
 }
 
 fn password(kafka: &BTreeMap<&str, String>) -> Result<Option<Credentials>> {

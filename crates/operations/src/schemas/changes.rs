@@ -3,9 +3,10 @@
 use std::str::FromStr;
 
 use ottla_machine::quoted;
-use ottla_schema_client::{Definition, Error, Reference, Registry, Result, Which};
+use ottla_schema_client::{Definition, Error, ErrorKind, Reference, Registry, Result, Which};
 
 use super::listing::{level, optional};
+use crate::names;
 
 /// A reference as people write it: `NAME=SUBJECT` or `NAME=SUBJECT@VERSION`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +79,8 @@ pub fn register(
     definition: &Definition,
     normalize: bool,
 ) -> Result<Registered> {
+    let invalid = |why| Error::new(ErrorKind::Settings, format!("the subject {why}"));
+    names::parse(subject).map_err(invalid)?;
     let find = || registry.look_up(subject, definition, normalize, false);
     if let Some(existing) = optional(find())? {
         return Ok(Registered {

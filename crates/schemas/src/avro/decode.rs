@@ -24,11 +24,12 @@ pub struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Decodes one value, which must use all of the input.
+    /// Decodes one value. Only zeros may follow it, which a writer leaves if it sends its whole
+    /// buffer. Other bytes show that the record has another schema.
     pub fn all(mut self, writer: Id, reader: Id, path: &Path) -> Result<Value, Error> {
         let value = self.any(writer, reader, path)?;
         match self.input.0.len() {
-            0 => Ok(value),
+            _ if self.input.0.iter().all(|it| *it == 0) => Ok(value),
             1 => Err(path.error(malformed("1 byte follows the value"))),
             count => Err(path.error(malformed(format_args!("{count} bytes follow the value")))),
         }
@@ -173,7 +174,7 @@ impl<'a> Decoder<'a> {
                 entries.push((key.into(), self.any(writer, reader, &path.field(key))?));
             }
         }
-        Ok(text::object(entries))
+        Ok(Value::merged(entries))
     }
 
     fn record(&mut self, writer: &Record, reader: &Record, path: &Path) -> Result<Value, Error> {

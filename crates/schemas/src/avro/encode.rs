@@ -501,14 +501,14 @@ fn rank(branch: &Type, value: &Value) -> Option<(usize, usize)> {
     Some((0, rank))
 }
 
-/// An integer survives if it is a float's exact value, or the shortest form in which that prints.
+/// An integer survives if it is a float's exact value, or the form in which a double prints.
 fn would_round(kind: &Kind, number: i128) -> bool {
-    let (stored, shortest) = match kind {
-        Kind::Float => (number as f32 as i128, (number as f32).to_string()),
-        Kind::Double => (number as f64 as i128, (number as f64).to_string()),
-        _ => return false,
-    };
-    stored != number && shortest != number.to_string()
+    let wide = number as f64;
+    match kind {
+        Kind::Float => number as f32 as i128 != number,
+        Kind::Double => wide as i128 != number && wide.to_string() != number.to_string(),
+        _ => false,
+    }
 }
 
 fn is_special(text: &str) -> bool {

@@ -7,7 +7,7 @@ use super::text::{listed, quoted};
 use super::types::{Enum, Kind, Logical, Type};
 use crate::decimal::Decimal;
 use crate::error::Error;
-use crate::options::{BytesText, Caveat};
+use crate::options::{BytesText, Caveat, counts_larger_unit};
 use crate::value::Value;
 
 const DAY_NS: i128 = 86_400_000_000_000;
@@ -34,6 +34,12 @@ pub fn encode(
         (Kind::Int | Kind::Long, _) => {
             let (number, is_truncated) = logical_integer(of.logical, value)?;
             caveat = is_truncated.then_some(Caveat::Truncated);
+            if let Some(Logical::Timestamp(unit) | Logical::LocalTimestamp(unit)) = of.logical
+                && matches!(value, Value::Int(_) | Value::Float(_))
+                && counts_larger_unit(number, unit)
+            {
+                caveat = Some(Caveat::LargerUnit);
+            }
             put_integer(&of.kind, number, out)?;
         }
         (Kind::Float | Kind::Double, _) => {
@@ -236,7 +242,7 @@ pub fn decode(writer: &Type, reader: &Type, input: &mut Input) -> Result<Value, 
         },
         (Kind::Int, kind) => from_integer(input.int()?.into(), kind, logical),
         (Kind::Long, kind) => from_integer(input.long()?, kind, logical),
-        (Kind::Float, Kind::Float) => from_float(f32::from_le_bytes(input.array()?)),
+        (Kind::Float, Kind::Float) => Value::from_narrow(f32::from_le_bytes(input.array()?)),
         (Kind::Float, _) => Value::Float(f32::from_le_bytes(input.array()?).into()),
         (Kind::Double, _) => Value::Float(f64::from_le_bytes(input.array()?)),
         (Kind::Bytes | Kind::String, Kind::String) => {
@@ -282,7 +288,7 @@ fn meaning(writer: Option<Logical>, reader: Option<Logical>) -> Option<Logical> 
 fn from_integer(number: i64, kind: &Kind, logical: Option<Logical>) -> Value {
     let ns = |unit: i64| i128::from(number) * i128::from(unit);
     match (kind, logical) {
-        (Kind::Float, _) => from_float(number as f32),
+        (Kind::Float, _) => Value::from_narrow(number as f32),
         (Kind::Double, _) => Value::Float(number as f64),
         // A date is an int.
         (_, Some(Logical::Date)) => Value::Date(number as i32),
@@ -293,13 +299,6 @@ fn from_integer(number: i64, kind: &Kind, logical: Option<Logical>) -> Value {
         (_, Some(Logical::LocalTimestamp(unit))) => Value::LocalTimestamp(ns(unit)),
         _ => Value::Int(number.into()),
     }
-}
-
-/// Gives 0.1 rather than 0.10000000149011612, provided that it encodes to the same float.
-fn from_float(number: f32) -> Value {
-    let shortest = format!("{number:e}").parse().ok();
-    let shortest = shortest.filter(|it: &f64| *it as f32 == number);
-    Value::Float(shortest.unwrap_or(number.into()))
 }
 
 fn from_bytes(bytes: &[u8], logical: Option<Logical>) -> Result<Value, Error> {

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::ptr;
 
+use percent_encoding::percent_decode_str;
+
 use super::graph::shorten;
 use super::number::reduced;
 use crate::error::Error;
@@ -139,7 +141,7 @@ impl<'a> Documents<'a> {
                 )),
             };
         };
-        let found = self.fragment(resource, &percent_decode(fragment));
+        let found = self.fragment(resource, &percent_decode_str(fragment).decode_utf8_lossy());
         found.ok_or_else(|| format!("{:?} points to nothing", shorten(reference)))
     }
 
@@ -329,20 +331,6 @@ fn join(base: &str, uri: &str) -> String {
         }
     }
     format!("{origin}{}", segments.join("/"))
-}
-
-fn percent_decode(text: &str) -> String {
-    let mut pieces = text.split('%');
-    let mut bytes = Vec::from(pieces.next().unwrap_or(""));
-    for piece in pieces {
-        let (byte, rest) = match piece.get(..2).map(|it| u8::from_str_radix(it, 16)) {
-            Some(Ok(byte)) => (byte, &piece[2..]),
-            _ => (b'%', piece),
-        };
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8_lossy(&bytes).into()
 }
 
 fn pointer(root: &Value, target: &Value) -> Option<String> {

@@ -44,7 +44,7 @@ pub struct JsonSchema {
 impl JsonSchema {
     /// Parses a schema. A `$ref` can only point into `text` or `dependencies`.
     pub fn parse(text: &str, dependencies: &[Dependency]) -> Result<JsonSchema, Error> {
-        let root = Value::from_json(text.as_bytes())?;
+        let root = Value::from_stored_json(text.as_bytes())?;
         let canonical = root.to_json();
         let title = root.get("title").and_then(Value::to_text).map(String::from);
         let mut fields = BTreeSet::new();
@@ -53,13 +53,13 @@ impl JsonSchema {
                 fields.insert(name.clone());
             }
         }
-        let mut sources = vec![("", documents::comparable(root))];
+        let mut texts = vec![("", canonical.clone())];
         for Dependency { name, text } in dependencies {
-            let value = Value::from_json(text.as_bytes())
+            let value = Value::from_stored_json(text.as_bytes())
                 .map_err(|error| Error::new(format!("the reference {name:?}: {error}")))?;
-            sources.push((name, documents::comparable(value)));
+            texts.push((name, value.to_json()));
         }
-        let graph = Documents::index(&sources).and_then(|it| compile::compile(&it));
+        let graph = compile_texts(&texts);
         let defects = Defects {
             serious: graph.as_ref().err().cloned(),
             minor: None,
@@ -80,7 +80,8 @@ impl JsonSchema {
 
     /// Compact JSON, with the members of every object sorted by name.
     pub fn normalized(&self) -> String {
-        let mut root = Value::from_json(self.canonical.as_bytes()).expect("it was parsed before");
+        let root = Value::from_stored_json(self.canonical.as_bytes());
+        let mut root = root.expect("it was parsed before");
         documents::sort(&mut root);
         root.to_json()
     }
@@ -134,7 +135,7 @@ impl JsonSchema {
 
     /// Parses a record without validating it, so that an invalid record does not stop a consumer.
     pub fn decode(&self, payload: &[u8]) -> Result<Value, Error> {
-        Value::from_json(payload)
+        Value::from_stored_json(payload)
     }
 
     /// The first element of paths. A title that is prose would obscure them.
@@ -143,4 +144,15 @@ impl JsonSchema {
         let name = title.filter(|it| it.len() <= 100 && !it.contains(' '));
         name.unwrap_or("")
     }
+}
+
+/// Compiles canonical texts, in which `NaN` is a string, so that a schema behaves the same before
+/// and after it is stored.
+fn compile_texts(texts: &[(&str, String)]) -> Result<Graph, Error> {
+    let mut sources = Vec::new();
+    for (name, text) in texts {
+        let value = Value::from_json(text.as_bytes())?;
+        sources.push((*name, documents::comparable(value)));
+    }
+    compile::compile(&Documents::index(&sources)?)
 }

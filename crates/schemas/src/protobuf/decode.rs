@@ -33,6 +33,13 @@ pub fn validate(descriptor: &MessageDescriptor, bytes: &[u8]) -> Result<(), Erro
     decoder.message(descriptor, &[bytes], path).map(drop)
 }
 
+/// Whether `bytes` are an encoded message of this type, without a field that it does not declare.
+pub fn fits(descriptor: &MessageDescriptor, bytes: &[u8]) -> bool {
+    let is_declared = |it: &Record<'_>| Field::by_number(descriptor, it.number).is_some();
+    let records = records(descriptor, &[bytes], Path::root(descriptor.name()));
+    records.is_ok_and(|it| it.iter().all(is_declared)) && validate(descriptor, bytes).is_ok()
+}
+
 struct Decoder {
     /// The remaining memory for the fields that the input has.
     budget: Budget,
@@ -244,7 +251,7 @@ impl Decoder {
     fn scalar(&mut self, kind: &Kind, input: &mut &[u8]) -> Result<Value, &'static str> {
         Ok(match kind {
             Kind::Double => Value::Float(f64::from_le_bytes(read_fixed(input)?)),
-            Kind::Float => Value::Float(widen(f32::from_le_bytes(read_fixed(input)?))),
+            Kind::Float => Value::from_narrow(f32::from_le_bytes(read_fixed(input)?)),
             Kind::Int32 => Value::Int((read_varint(input)? as i32).into()),
             Kind::Int64 => Value::Int((read_varint(input)? as i64).into()),
             Kind::Uint32 => Value::Int((read_varint(input)? as u32).into()),
@@ -343,12 +350,4 @@ fn check_wire_type(field: &Field, records: &[Record<'_>], path: Path<'_>) -> Res
             field.kind, record.wire_type
         ))),
     }
-}
-
-/// The double with the same shortest decimal form: 0.1 instead of 0.10000000149011612.
-fn widen(narrow: f32) -> f64 {
-    let short = narrow.to_string().parse::<f64>().ok();
-    short
-        .filter(|it| *it as f32 == narrow)
-        .unwrap_or(narrow.into())
 }

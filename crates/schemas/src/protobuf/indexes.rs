@@ -2,10 +2,12 @@
 //!
 //! They are zigzag varints: a count, then the message's position at each level of nesting. A single
 //! zero stands for the first message. Positions are those in the descriptor, so they count map
-//! entries, like Confluent's serializers do.
+//! entries, as Confluent's Python serializer does. Its Java serializer does not count them if it
+//! has the schema as text, so the indexes of a nested message can have two readings.
 
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
+use super::decode::fits;
 use super::wire::{read_varint, unzigzag, write_varint, zigzag};
 use crate::error::Error;
 use crate::limits::PROTOBUF_DEPTH;
@@ -42,25 +44,50 @@ pub fn write(message: &MessageDescriptor, out: &mut Vec<u8>) {
     }
 }
 
+/// The message that a record's indexes select.
+pub struct Reading {
+    pub message: MessageDescriptor,
+    /// The other reading of the indexes, if the record fits that equally well.
+    pub alternative: Option<MessageDescriptor>,
+}
+
+impl From<MessageDescriptor> for Reading {
+    fn from(message: MessageDescriptor) -> Reading {
+        Reading {
+            message,
+            alternative: None,
+        }
+    }
+}
+
 /// Consumes the indexes at the start of `payload`.
-pub fn read(file: &FileDescriptor, payload: &mut &[u8]) -> Result<MessageDescriptor, Error> {
+pub fn read(file: &FileDescriptor, payload: &mut &[u8]) -> Result<Reading, Error> {
     let invalid = || Error::new("the record does not start with valid Protobuf message indexes");
     let mut next = || {
         let value = read_varint(payload).map_err(|_| invalid())?;
         usize::try_from(unzigzag(value)).map_err(|_| invalid())
     };
     let indexes = match next()? {
-        0 => return find(file, None),
+        0 => return find(file, None).map(Reading::from),
         count @ ..=PROTOBUF_DEPTH => (0..count).map(|_| next()).collect::<Result<Vec<_>, _>>()?,
         _ => return Err(invalid()),
     };
-    // With `normalize.schemas`, Confluent's Java serializer does not count map entries.
-    let found = follow(file, &indexes, true).or_else(|| follow(file, &indexes, false));
-    found.ok_or_else(|| {
-        Error::new(format!(
+    match (follow(file, &indexes, true), follow(file, &indexes, false)) {
+        (Some(counted), Some(skipped)) if counted != skipped => {
+            Ok(match (fits(&counted, payload), fits(&skipped, payload)) {
+                (true, false) => counted.into(),
+                (false, true) => skipped.into(),
+                _ => Reading {
+                    message: counted,
+                    alternative: Some(skipped),
+                },
+            })
+        }
+        (Some(message), _) | (_, Some(message)) => Ok(message.into()),
+        (None, None) => Err(Error::new(format!(
             "the schema has no message with the indexes {indexes:?}"
-        ))
-    })
+        ))),
+    }
 }
 
 fn follow(file: &FileDescriptor, indexes: &[usize], entries: bool) -> Option<MessageDescriptor> {

@@ -32,6 +32,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
+use self::indexes::Reading;
 use self::link::{Linked, Visibility};
 use crate::defects::Defects;
 use crate::error::{Error, Incompatibility};
@@ -155,19 +156,24 @@ impl Protobuf {
     }
 
     pub fn decode(&self, payload: &[u8]) -> Result<Value, Error> {
-        let (message, bytes) = self.unframe(payload)?;
-        decode::decode(&message, bytes)
+        let (reading, bytes) = self.unframe(payload)?;
+        decode::decode(&reading.message, bytes)
     }
 
     pub fn split<'a>(&self, payload: &'a [u8]) -> Result<(String, &'a [u8]), Error> {
-        let (message, bytes) = self.unframe(payload)?;
-        Ok((message.full_name().into(), bytes))
+        let (reading, bytes) = self.unframe(payload)?;
+        Ok((reading.message.full_name().into(), bytes))
     }
 
-    fn unframe<'a>(&self, payload: &'a [u8]) -> Result<(MessageDescriptor, &'a [u8]), Error> {
+    pub fn alternative(&self, payload: &[u8]) -> Option<String> {
+        let (reading, _) = self.unframe(payload).ok()?;
+        Some(reading.alternative?.full_name().into())
+    }
+
+    fn unframe<'a>(&self, payload: &'a [u8]) -> Result<(Reading, &'a [u8]), Error> {
         let mut bytes = payload;
         let error = match indexes::read(&self.messages, &mut bytes) {
-            Ok(message) => return Ok((message, bytes)),
+            Ok(reading) => return Ok((reading, bytes)),
             Err(error) => error,
         };
         // KafkaJS's registry client writes no indexes. The key of a field could only be mistaken
@@ -177,7 +183,7 @@ impl Protobuf {
             let declared = key.is_ok_and(|it| message.get_field(it.0).is_some());
             payload.is_empty() || declared && decode::validate(message, payload).is_ok()
         });
-        first.map(|it| (it, payload)).ok_or(error)
+        first.map(|it| (it.into(), payload)).ok_or(error)
     }
 }
 

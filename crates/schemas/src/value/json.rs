@@ -14,9 +14,8 @@ impl Value {
     /// Parses JSON, and keeps the order of members. No number is rounded. Duplicate members and
     /// nesting beyond [`limits::VALUE_DEPTH`] are errors.
     pub fn from_json(text: &[u8]) -> Result<Value, Error> {
-        let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-        let parsed = serde_json::from_slice::<Value>(text);
-        let mut value = parsed.map_err(|error| Error::new(format!("invalid JSON: {error}")))?;
+        let text = without_mark(text);
+        let mut value = serde_json::from_slice::<Value>(text).map_err(invalid)?;
         value.restore_numbers(text, true);
         Ok(value)
     }
@@ -25,6 +24,14 @@ impl Value {
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("every value has a JSON form")
     }
+}
+
+pub(super) fn without_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+}
+
+pub(super) fn invalid(error: serde_json::Error) -> Error {
+    Error::new(format!("invalid JSON: {error}"))
 }
 
 impl Serialize for Value {
@@ -53,22 +60,35 @@ impl Serialize for Value {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Value, D::Error> {
-        Levels(limits::VALUE_DEPTH).deserialize(deserializer)
+        Reader::NEW.deserialize(deserializer)
     }
 }
 
-/// Reads a value with at most this many levels of arrays and objects.
+/// Reads a value with at most `levels` of arrays and objects.
 #[derive(Clone, Copy)]
-struct Levels(usize);
+pub(super) struct Reader {
+    levels: usize,
+    keeps_duplicates: bool,
+}
 
-impl Levels {
-    fn inner<E: de::Error>(self) -> Result<Levels, E> {
-        let levels = self.0.checked_sub(1);
-        levels.map(Levels).ok_or_else(|| E::custom(too_deep()))
+impl Reader {
+    const NEW: Reader = Reader {
+        levels: limits::VALUE_DEPTH,
+        keeps_duplicates: false,
+    };
+    pub(super) const STORED: Reader = Reader {
+        keeps_duplicates: true,
+        ..Reader::NEW
+    };
+
+    fn inner<E: de::Error>(self) -> Result<Reader, E> {
+        let levels = self.levels.checked_sub(1);
+        let levels = levels.ok_or_else(|| E::custom(too_deep()))?;
+        Ok(Reader { levels, ..self })
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Levels {
+impl<'de> DeserializeSeed<'de> for Reader {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -76,7 +96,7 @@ impl<'de> DeserializeSeed<'de> for Levels {
     }
 }
 
-impl<'de> Visitor<'de> for Levels {
+impl<'de> Visitor<'de> for Reader {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -121,6 +141,9 @@ impl<'de> Visitor<'de> for Levels {
         let mut members = Vec::new();
         while let Some(name) = access.next_key::<String>()? {
             members.push((name, access.next_value_seed(inner)?));
+        }
+        if self.keeps_duplicates {
+            return Ok(Value::Object(members));
         }
         match duplicate(&members) {
             Some(name) => Err(de::Error::custom(format_args!(

@@ -1,4 +1,5 @@
-//! Recovers the digits that `serde_json` drops from a number that is not a 64-bit integer.
+//! Keeps numbers exact: recovers the digits that `serde_json` drops from a number that is not a
+//! 64-bit integer, and converts a 32-bit float.
 
 use std::ops::Range;
 
@@ -21,14 +22,29 @@ impl Value {
             let Some(literal) = range.and_then(|it| str::from_utf8(&json[it]).ok()) else {
                 return;
             };
-            // The literal is another one if the parser has dropped a duplicate member.
-            let is_same = |it: &i128| rounded.abs() > LARGE && *it as f64 == rounded;
-            if let Some(exact) = literal.parse().ok().filter(is_same) {
-                *number = Value::Int(exact);
-            } else if all && !survives(literal, rounded) {
-                *number = Value::Number(literal.into());
-            }
+            // The parser has seen a placeholder if the number is not finite.
+            let rounded = literal.parse().unwrap_or(rounded);
+            let is_large = |_: &i128| rounded.abs() > LARGE;
+            let is_special = literal.ends_with(char::is_alphabetic);
+            *number = match literal.parse().ok().filter(is_large) {
+                Some(exact) => Value::Int(exact),
+                None if all && !is_special && !survives(literal, rounded) => {
+                    Value::Number(literal.into())
+                }
+                None => Value::Float(rounded),
+            };
         });
+    }
+
+    /// A stored 32-bit float. A fraction gets its shortest form, 0.1 rather than
+    /// 0.10000000149011612. An integer keeps its digits: 4294967296 rather than 4294967300.
+    pub(crate) fn from_narrow(narrow: f32) -> Value {
+        if narrow.fract() == 0.0 {
+            return Value::Float(narrow.into());
+        }
+        let shortest = format!("{narrow:e}").parse().ok();
+        let shortest = shortest.filter(|it: &f64| *it as f32 == narrow);
+        Value::Float(shortest.unwrap_or(narrow.into()))
     }
 
     /// Whether the value is a number that `float` only approximates. An integer or a text survives
@@ -58,18 +74,18 @@ impl Value {
     }
 }
 
-/// The positions of the numbers in valid JSON.
-fn literals(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
+/// The positions of the numbers in JSON, including `NaN` and `Infinity`.
+pub(super) fn literals(json: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut at = 0;
     std::iter::from_fn(move || {
         let mut in_string = false;
-        while in_string || !matches!(json.get(at)?, b'-' | b'0'..=b'9') {
+        while in_string || !matches!(json.get(at)?, b'-' | b'0'..=b'9' | b'N' | b'I') {
             let byte = *json.get(at)?;
             in_string ^= byte == b'"';
             at += 1 + usize::from(byte == b'\\');
         }
         let start = at;
-        let is_part = |it: &&u8| it.is_ascii_digit() || b"+-.eE".contains(it);
+        let is_part = |it: &&u8| it.is_ascii_alphanumeric() || b"+-.".contains(it);
         at += json[start..].iter().take_while(is_part).count();
         Some(start..at)
     })

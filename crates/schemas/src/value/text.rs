@@ -73,7 +73,8 @@ impl Value {
         if narrow.is_infinite() {
             return Err(Error::new(format!("{wide:e} is out of range for a float")));
         }
-        let is_exact = f64::from(narrow) == wide || format!("{narrow:e}").parse() == Ok(wide);
+        let is_exact =
+            f64::from(narrow) == wide || Value::from_narrow(narrow) == Value::Float(wide);
         Ok((narrow.into(), is_rounded || !is_exact))
     }
 
@@ -237,12 +238,15 @@ fn parse_timestamp(text: &str) -> Option<i128> {
     Some(parse_local_timestamp(local)? - sign * minutes * 60 * SECOND_NS)
 }
 
+/// Also accepts the spellings of Python and .NET: no hyphens, braces, or a URN.
 fn parse_uuid(text: &str) -> Option<[u8; 16]> {
-    let valid = |(position, byte): (usize, u8)| match position {
-        8 | 13 | 18 | 23 => byte == b'-',
+    let braced = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));
+    let text = braced.or(text.strip_prefix("urn:uuid:")).unwrap_or(text);
+    let valid = |(position, byte): (usize, u8)| match (text.len(), position) {
+        (36, 8 | 13 | 18 | 23) => byte == b'-',
         _ => byte.is_ascii_hexdigit(),
     };
-    if text.len() != 36 || !text.bytes().enumerate().all(valid) {
+    if !matches!(text.len(), 32 | 36) || !text.bytes().enumerate().all(valid) {
         return None;
     }
     let number = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;

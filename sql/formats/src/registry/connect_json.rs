@@ -159,7 +159,7 @@ impl Reader {
             self.shapes
                 .insert(schema.to_owned(), shape(schema).ok_or_else(unlike)?);
         }
-        let payload = Value::from_json(payload.as_bytes()).map_err(Invalid::new)?;
+        let payload = Value::from_stored_json(payload.as_bytes()).map_err(Invalid::new)?;
         let mut record = Value::Object(vec![(PAYLOAD.to_owned(), payload)]);
         apply(&self.shapes[schema], &mut record)?;
         match is_wrapped {

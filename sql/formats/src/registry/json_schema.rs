@@ -16,7 +16,8 @@ pub fn shape(schema: &Schema, dependencies: &[Dependency]) -> Result<Shape> {
         .map(|it| (it.name.as_str(), it.text.as_str()));
     let mut documents = Vec::new();
     for (name, text) in [("", schema.canonical())].into_iter().chain(texts) {
-        documents.push((name, Value::from_json(text.as_bytes()).map_err(Error::new)?));
+        let document = Value::from_stored_json(text.as_bytes()).map_err(Error::new)?;
+        documents.push((name, document));
     }
     let mut converter = Converter {
         documents: &documents,

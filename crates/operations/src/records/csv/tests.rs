@@ -40,7 +40,8 @@ fn every_dialect_gives_the_same_records() {
     ] {
         for end in ["\n", "\r\n", "\r"] {
             let text = text.replace('\n', end);
-            let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let marked = format!("\u{feff}{text}");
+            let wide: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
             assert_eq!(plain(&text).unwrap(), expected, "{text:?}");
             assert_eq!(plain(wide).unwrap(), expected, "{text:?}");
         }

@@ -141,7 +141,7 @@ fn malformed_bytes_are_errors() {
         ("'string'", "02ff", "not valid UTF-8"),
         ("'long'", "ffffffffffffffffff02", "more than 64 bits"),
         ("'int'", "8080808010", "2147483648 is not an int"),
-        ("'int'", "000000", "R: 2 bytes follow the value"),
+        ("'int'", "000001", "R: 2 bytes follow the value"),
         ("'boolean'", "02", "2 is not a boolean"),
         ("['null']", "02", "no union branch number 1"),
         (

@@ -262,13 +262,14 @@ fn symbols_and_field_names_cannot_inflate_a_record() {
 fn union_never_rounds_an_integer() {
     for (union, value, expected) in [
         ("['int','float']", "3000000001", "out of range"),
+        ("['int','float']", "12345679000", "out of range"),
         ("['null','double']", "9007199254740993", "would round"),
     ] {
         assert_contains(encoded_field(union, value).unwrap_err(), expected);
     }
     for value in [
         "3000000000",
-        "12345679000",
+        "12345678848",
         "3000000001.0",
         "{'float':3000000001}",
     ] {
@@ -341,10 +342,46 @@ fn conversions_are_reported_only_for_the_chosen_branch() {
         (millis, "'1970-01-01T00:00:00.001Z'", [false; 2]),
         ("'float'", "16777217", [false, true]),
         ("'float'", "0.1", [false; 2]),
+        ("'float'", "4294967296", [false; 2]),
+        ("'float'", "4294967300", [false, true]),
         (&union, "{'x':'test','y':''}", [false; 2]),
     ] {
         let found = schema(kind).encode(&json(value), BytesText::Readable, &mut Vec::new());
         let found = found.map(|it| [it.base64, it.rounded].map(|it| it.is_some()));
         assert_eq!(found, Ok(expected), "{kind} {value}");
+    }
+}
+
+#[test]
+fn stored_records_are_read_as_they_were_written() {
+    let uuid = "{'type':'string','logicalType':'uuid'}";
+    let digits = "0a".repeat(16);
+    for (kind, value) in [
+        ("'float'", "4294967296.0"),
+        ("['null','int','float']", "-123456792.0"),
+        (uuid, &format!("'{digits}'")),
+        (uuid, &format!("'{{{digits}}}'")),
+    ] {
+        let mut bytes = encoded(&schema(kind), &json(value)).unwrap();
+        assert_eq!(schema(kind).decode(&bytes, None), Ok(json(value)));
+        bytes.extend([0; 3]);
+        assert_eq!(schema(kind).decode(&bytes, None), Ok(json(value)));
+    }
+}
+
+#[test]
+fn timestamp_in_a_larger_unit_is_reported() {
+    for (unit, value, is_reported) in [
+        ("millis", "1769850000", true),
+        ("micros", "1769850000", true),
+        ("micros", "1769850000000", true),
+        ("millis", "1769850000000", false),
+        ("millis", "5000", false),
+        ("millis", "'1970-01-21T11:37:30Z'", false),
+    ] {
+        let kind = format!("['null',{{'type':'long','logicalType':'timestamp-{unit}'}}]");
+        let found = schema(&kind).encode(&json(value), BytesText::Readable, &mut Vec::new());
+        let caveat = found.unwrap().larger_unit;
+        assert_eq!(caveat.is_some(), is_reported, "{unit} {value}");
     }
 }

@@ -92,3 +92,14 @@ fn total_length_of_ids_is_limited() {
     let parsed = parse_with(&format!("{{'$id':'{base}/','allOf':[{inner}]}}"), &[]);
     assert!(parsed.unwrap_err().to_string().contains("exceed 8 MiB"));
 }
+
+#[test]
+fn stored_schemas_and_records_need_not_be_strict_json() {
+    let schema = parse("{'type':'string','default':NaN,'type':'object'}");
+    assert_eq!(
+        schema.canonical(),
+        json("{'type':'object','default':'NaN'}")
+    );
+    let record = schema.decode(br#"{"a":1,"a":NaN}"#, None).unwrap();
+    assert_eq!(record.to_json(), json("{'a':'NaN'}"));
+}

@@ -302,3 +302,31 @@ fn enum_names_cannot_inflate_a_record() {
         "expands to more than",
     );
 }
+
+#[test]
+fn fields_decide_between_two_readings_of_the_indexes() {
+    let schema = proto3(
+        "message M { map<string, int32> m = 1;
+            message A { string x = 1; string both = 3; }
+            message B { string y = 2; string both = 3; } }",
+    );
+    for (key, name, alternative) in [
+        (0x0a, "M.A", None),
+        (0x12, "M.B", None),
+        (0x1a, "M.A", Some("M.B")),
+    ] {
+        let payload = [4, 0, 2, key, 1, b'v'];
+        assert_eq!(schema.split_message(&payload).unwrap().0, name);
+        assert_eq!(schema.alternative_message(&payload).as_deref(), alternative);
+    }
+}
+
+#[test]
+fn float_keeps_the_digits_of_an_integer() {
+    let schema = proto3("message M { float f = 1; }");
+    for (stored, expected) in [(4_294_967_296_f32, 4_294_967_296.0), (0.1, 0.1)] {
+        let payload = [&[0, 0x0d][..], &stored.to_le_bytes()].concat();
+        let value = schema.decode(&payload, None).unwrap();
+        assert_eq!(value.get("f"), Some(&Value::Float(expected)));
+    }
+}
