@@ -11,6 +11,7 @@ pub(super) mod isolation;
 pub(super) mod isr_changes;
 pub(super) mod metadata_replay;
 pub(super) mod monitoring;
+mod partners;
 pub(super) mod preservation;
 pub(super) mod progress;
 pub(super) mod promises;
@@ -32,6 +33,7 @@ pub(super) fn register(oracles: &mut Oracles) {
     oracles.add::<isr_changes::IsrChanges>(Scope::Nodes);
     oracles.add::<promises::Promises>(Scope::Nodes);
     oracles.add::<convergence::Convergence>(Scope::Nodes);
+    oracles.add::<partners::Partners>(Scope::Nodes);
     oracles.add::<progress::Progress>(Scope::Nodes);
     oracles.add::<isolation::Isolation>(Scope::Nodes);
     oracles.add::<monitoring::Monitoring>(Scope::Nodes);

@@ -10,7 +10,7 @@
 //! - a voter that is not away is the active controller, and every healthy broker is ready and unfenced;
 //! - a partition with a healthy member of its ISR or ELR has a healthy leader, unless the elected
 //!   replica's end is in doubt, or a durable record is lost, and only an unhealthy replica can
-//!   resolve that;
+//!   resolve that. That replica must be able to have the missing records;
 //! - if its ISR has enough healthy members, what that leader appends is committed, and its coordinator loads;
 //! - a healthy replica outside the ISR catches up;
 //! - a leader whose additional log directory is stalled hands over a partition with waiting
@@ -32,6 +32,7 @@ use ottla_broker::Broker;
 use ottla_log::Log;
 use ottla_machine::NodeId;
 
+use super::partners::Group;
 use crate::environment::node_config;
 use crate::history::fault_log::{Entry, Slow};
 use crate::history::transactions;
@@ -307,7 +308,10 @@ fn lacks_evidence(
         let replica = scene.replica(*id, partition).and_then(|it| it.replica());
         replica.is_some_and(|it| it.log().holes().any(|hole| committed < hole.end.0))
     };
-    let is_blocked = |id: &NodeId| !healthy.contains(id) || has_open_hole(id);
+    let is_blocked = |id: &NodeId| {
+        has_open_hole(id)
+            || !healthy.contains(id) && may_have_tail(scene, healthy, partition, assignment.leader)
+    };
     // A replica that was rolled back without a trace may end before a known high watermark.
     let is_witness = |id: &NodeId| {
         let end = scene.replica(*id, partition).map(|it| it.assigned.0);
@@ -317,6 +321,28 @@ fn lacks_evidence(
     is_in_doubt(&assignment.leader) == Some(true)
         && assignment.replicas.iter().any(is_blocked)
         && !eligible.any(is_witness)
+}
+
+/// Whether the stored partners leave open that an unhealthy replica has the elected one's lost tail.
+fn may_have_tail(
+    scene: &Scene<'_>,
+    healthy: &[NodeId],
+    partition: Partition,
+    elected: NodeId,
+) -> bool {
+    let log = scene
+        .replica(elected, partition)
+        .and_then(|it| it.replica());
+    let end = log
+        .map(|it| it.log())
+        .filter(|it| it.holes().next().is_none());
+    let end = end.map_or(0, |it| it.assigned().0);
+    let committed = &scene.observer.partitions[&partition].log;
+    Group::of(scene, elected, partition).is_none_or(|group| {
+        let is_covered = group.start <= end
+            && committed.end_before_epoch(group.epoch) < end.min(committed.end());
+        !is_covered || group.nodes.iter().any(|it| !healthy.contains(it))
+    })
 }
 
 /// Whether corruption has taken a durable record that some eligible replica lacks, and an
