@@ -275,8 +275,12 @@ impl Controller {
             true => self.committed_before_election,
             false => scene.at,
         };
-        let mut entries = fault_log.entries().map(|(_, it)| it);
-        if entries.any(|it| matches!(it, Entry::Full { until } if until + session > current_at)) {
+        let mut shortages = fault_log.entries().filter_map(|(at, it)| match it {
+            Entry::Full { until } => Some(*until),
+            Entry::Failed { what } if what.starts_with("full __cluster_metadata") => Some(at),
+            _ => None,
+        });
+        if shortages.any(|until| until + session > current_at) {
             return Ok(());
         }
         if self.false_alarms.excuses(scene, broker, epochs) {
