@@ -4,7 +4,9 @@
 use super::cluster::{Focus, STARTUP, partitions};
 use super::{Profile, rereader, strikes};
 use crate::draw::{Domain, Draw, Stream};
-use crate::script::{Aim, Fault, MS, Nanos, Operation, SECOND, Script, Site, TimedFault, Trigger};
+use crate::script::{
+    Aim, Fault, MS, Nanos, Operation, SECOND, Script, Site, TimedFault, Trigger, is_compacted,
+};
 
 /// The steps of a repair, after which a crash must not lose its progress or its doubts.
 const REPAIR_SITES: [&str; 8] = [
@@ -64,6 +66,9 @@ pub(super) fn script(seed: u64) -> Script {
             .settings
             .insert("log.cleaner.backoff.ms".into(), backoff_ms);
     }
+    if must_compact && stream.coin() {
+        add_stale_replicas(&mut stream, &mut script);
+    }
     add_dangerous_moves(&mut stream, &mut script);
     add_lost_marker(&mut stream, &mut script);
     rereader::add_steady(&mut script);
@@ -84,13 +89,38 @@ fn add_dangerous_moves(stream: &mut Stream, script: &mut Script) {
     }
 }
 
-/// Destroys a marker in some of the scripts with transactions. Several attempts make up for those
-/// that meet another corruption.
+/// Rolls replicas back so far that the others have removed tombstones and markers since.
+fn add_stale_replicas(stream: &mut Stream, script: &mut Script) {
+    let ops = script.clients.iter_mut().flat_map(|it| &mut it.ops);
+    for op in ops {
+        if let Operation::CreateTopic { settings, .. } = &mut op.what
+            && is_compacted(settings)
+        {
+            let eager = ["delete.retention.ms", "min.cleanable.dirty.ratio"];
+            settings.retain(|(name, _)| !eager.contains(&name.as_str()));
+            settings.extend(eager.map(|name| (name.to_owned(), "0".to_owned())));
+        }
+    }
+    // Tombstones expire only while all replicas are in sync.
+    let middle = (STARTUP + script.horizon) / 2;
+    (script.faults).retain(|it| middle < it.at && it.what != Fault::Backup);
+    let backup_at = stream.within(STARTUP, (STARTUP + middle) / 2);
+    script.add_fault(backup_at, Aim::All, Fault::Backup);
+    for _ in 0..6 {
+        let (at, place) = (stream.within(middle, script.horizon), stream.bits());
+        let aim = Aim::Follower(stream.below(1_000) as u32);
+        script.add_fault(at, aim, Fault::RollBackReplica { place });
+    }
+}
+
+/// Destroys a marker in some of the scripts with transactions, instead of the other corruption.
 fn add_lost_marker(stream: &mut Stream, script: &mut Script) {
     let transacts = |op: &Operation| matches!(op, Operation::Transact { .. });
-    if !stream.one_in(3) || !script.operations().any(transacts) {
+    let is_suitable = script.store.is_none() && !compacts(script);
+    if !stream.coin() || !is_suitable || !script.operations().any(transacts) {
         return;
     }
+    script.faults.retain(|it| !it.what.edits_replica());
     for _ in 0..4 {
         let (place, running) = (stream.bits(), stream.coin());
         let at = stream.within(script.horizon / 3, script.horizon);
@@ -100,11 +130,11 @@ fn add_lost_marker(stream: &mut Stream, script: &mut Script) {
 }
 
 fn compacts(script: &Script) -> bool {
-    let is_compacted =
+    let only_compacts =
         |(name, value): &(String, String)| name == "cleanup.policy" && value == "compact";
     script
         .created_topics()
-        .any(|(_, settings)| settings.iter().any(is_compacted))
+        .any(|(_, settings)| settings.iter().any(only_compacts))
 }
 
 fn can_repair(script: &Script) -> bool {
