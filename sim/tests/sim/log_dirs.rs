@@ -53,7 +53,7 @@ fn surviving_majority_elects_a_leader_after_all_nodes_lose_power() {
         power_cut(1, 100),
         power_cut(2, 100),
         power_cut(3, 13_000),
-        power_cut(4, 13_000),
+        power_cut(4, 100),
     ];
     let mut world = start(script);
     run_to(&mut world, 7_050);
