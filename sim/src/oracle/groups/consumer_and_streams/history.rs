@@ -80,8 +80,8 @@ impl History {
         removed
     }
 
-    /// Whether a replica of the group's log may have missed a tombstone that has expired since
-    /// (`docs/cluster.md`, "Limits"). As a coordinator, it would bring deleted records back.
+    /// Whether a replica of the group's log may have missed a tombstone after an accepted loss. As
+    /// a coordinator, it would bring deleted records back.
     pub fn may_be_resurrected(&self, scene: &Scene<'_>) -> bool {
         let (script, mut faults) = (scene.script, scene.script.faults.iter());
         scene
