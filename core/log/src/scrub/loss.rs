@@ -12,6 +12,8 @@
 //! - Same outcome: no offset is given up while any such transaction has an unknown outcome.
 //! - Late markers: a new marker has the last possible offset, so that a follower whose log ends
 //!   inside the hole still receives it.
+//! - Marker first: a hole stays while a transaction that crosses it has its new marker in a later
+//!   one. That one may yet be filled from another replica, which would leave no marker at all.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -54,18 +56,12 @@ pub struct UnknownOutcome {
 #[derive(Clone, Debug, Default)]
 pub struct LossPlan {
     markers: BTreeMap<Offset, Bytes>,
+    /// The offsets from the last record of a transaction to its new marker.
+    unmarked: Vec<Range<Offset>>,
     is_suspended: bool,
-    starts_at_last_hole: bool,
 }
 
 impl LossPlan {
-    /// Whether the last segment must be repaired first. A marker may move to a later segment, whose
-    /// snapshot lists its transaction as ended. After an interruption, only a scan from an earlier
-    /// hole finds that transaction again.
-    pub fn starts_at_last_hole(&self) -> bool {
-        self.starts_at_last_hole
-    }
-
     /// Lets later fills give up nothing, because the transactions have to be found again.
     pub fn suspend(&mut self) {
         self.is_suspended = true;
@@ -77,7 +73,9 @@ impl LossPlan {
             .markers
             .range(offsets.start..offsets.end.max(offsets.start));
         let markers = markers.map(|(offset, batch)| (*offset, batch.clone()));
-        (!self.is_suspended).then(|| markers.collect())
+        let awaits_marker =
+            (self.unmarked.iter()).any(|it| it.start < offsets.end && offsets.end <= it.end);
+        (!self.is_suspended && !awaits_marker).then(|| markers.collect())
     }
 }
 
@@ -101,7 +99,10 @@ impl Log {
 
     /// Plans the loss of all holes, from a scan that is done.
     pub fn plan_loss(&mut self, scan: &CrossingScan, fx: &mut impl Emit) -> LossPlan {
-        let mut markers = self.indexed_abort_markers();
+        let mut plan = LossPlan {
+            markers: self.indexed_abort_markers(),
+            ..LossPlan::default()
+        };
         let earlier = std::mem::take(&mut self.scrub.unknown_outcomes);
         let mut crossings = Vec::from_iter(scan.found.all());
         // The transaction with the fewest offsets to choose from goes first.
@@ -111,8 +112,7 @@ impl Log {
             let earlier = earlier.iter().find(|it| it.transaction == transaction);
             let stated = earlier.and_then(|it| it.stated);
             let known = self.known_ending(&crossing, &scan.found);
-            let mut place =
-                |ending| self.place_marker(&crossing, ending, &scan.found, &mut markers);
+            let mut place = |ending| self.place_marker(&crossing, ending, &scan.found, &mut plan);
             if known.is_some_and(&mut place) {
                 continue;
             }
@@ -134,13 +134,9 @@ impl Log {
                 transaction.producer_id, transaction.first
             );
             self.note(Level::Error, &text, fx);
+            plan.suspend();
         }
-        LossPlan {
-            // A scan starts before every hole that a replay has skipped anyway.
-            starts_at_last_hole: !markers.is_empty() && !self.has_unreplayed_holes(),
-            markers,
-            is_suspended: unknown.is_some(),
-        }
+        plan
     }
 
     fn indexed_abort_markers(&self) -> BTreeMap<Offset, Bytes> {
@@ -184,7 +180,7 @@ impl Log {
         crossing: &Crossing,
         ending: Ending,
         found: &Crossings,
-        markers: &mut BTreeMap<Offset, Bytes>,
+        plan: &mut LossPlan,
     ) -> bool {
         let Ending::Marker { commit } = ending else {
             return true;
@@ -214,12 +210,17 @@ impl Log {
         let end = next.unwrap_or(crossing.until);
         let holes = found.holes.iter().rev();
         let offsets = holes.flat_map(|it| (it.start.max(start).0..it.end.min(end).0).rev());
-        let Some(offset) = offsets.map(Offset).find(|it| !markers.contains_key(it)) else {
+        let Some(offset) = offsets
+            .map(Offset)
+            .find(|it| !plan.markers.contains_key(it))
+        else {
             return false;
         };
         let producer = (producer_id, crossing.transaction.producer_epoch);
         let kind = if commit { COMMIT } else { ABORT };
-        markers.insert(offset, self.restored_marker(offset, producer, kind));
+        let marker = self.restored_marker(offset, producer, kind);
+        plan.markers.insert(offset, marker);
+        plan.unmarked.push(last..offset);
         true
     }
 

@@ -4,7 +4,7 @@ use ottla_log::{Ending, LogConfig, LossPlan, ScanProgress};
 use ottla_machine::{Names, Offset};
 
 use crate::harness::{World, drop_file, plain};
-use crate::history::{Checkpoints, crashed, named, path, response};
+use crate::history::{Checkpoints, Stored, crashed, named, path, response};
 
 const COMMIT: Ending = Ending::Marker { commit: true };
 const ABORT: Ending = Ending::Marker { commit: false };
@@ -22,15 +22,18 @@ impl World {
         }
     }
 
-    /// Plans the loss, and tries one hole. Returns whether the log has given it up.
+    /// Plans the loss, and gives up the first hole that the plan allows, if any.
     pub fn give_up_hole(&mut self) -> bool {
         let plan = self.plan_loss().expect("all corruption is known");
-        let index = match plan.starts_at_last_hole() {
-            true => self.holes().len() - 1,
-            false => 0,
-        };
+        (0..self.holes().len()).any(|index| self.fill_hole(index, &plan, &[]))
+    }
+
+    /// Tries a hole with the batches that another replica has. Returns whether it is gone.
+    fn fill_hole(&mut self, index: usize, plan: &LossPlan, batches: &[Stored]) -> bool {
         let (_, hole) = self.log.corrupt_ranges().nth(index).expect("a hole");
-        let parts = self.log.begin_fill(hole, Some(&plan)).finish();
+        let mut fill = self.log.begin_fill(hole, Some(plan));
+        let taken = fill.accept(&response(batches)).unwrap_or_default();
+        let parts = fill.finish().map(|rest| [taken, rest].concat());
         parts.map(|it| self.patch_hole(index, it)).is_ok()
     }
 
@@ -196,4 +199,18 @@ fn transactional_batch_of_another_replica_postpones_the_loss() {
     fill.accept(&response(&batches[1..2])).expect("it fits");
     let rest = ottla_log::FillPart::Hole(Offset(2)..Offset(3));
     assert_eq!(fill.finish(), Ok(vec![rest]));
+}
+
+#[test]
+fn marker_survives_if_another_replica_fills_the_hole_that_was_to_get_it() {
+    let script = "a A+ . . . . a A-";
+    let (_, batches, _) = crashed(written(script));
+    let mut world = with_hole(script, &[1, 3, 4], false);
+    assert_eq!(world.holes(), [(1, 2), (3, 5)]);
+    let plan = world.plan_loss().expect("all corruption is known");
+    assert!(!world.fill_hole(0, &plan, &[]));
+    assert!(world.fill_hole(1, &plan, &batches[3..5]));
+    assert!(world.give_up_hole());
+    let expected = outcomes(&written(script), script, &[]);
+    assert_eq!(outcomes(&replayed(world), script, &[]), expected);
 }

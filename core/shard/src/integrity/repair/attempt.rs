@@ -15,7 +15,6 @@
 //! therefore never replace themselves with each other.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
 
 use ottla_log::limits::REPAIR_BYTES;
 use ottla_log::{
@@ -85,8 +84,8 @@ pub(super) struct Attempt {
     /// Whether a local obstacle has kept it from trying some hole.
     is_incomplete: bool,
     pub has_replaced_segment: bool,
-    /// The base offsets of the segments that have not been tried.
-    untried: Range<Offset>,
+    /// The base offset from which segments have not been tried.
+    next_base: Offset,
     /// The leader epoch with which the earlier holes end. The log learns it only in a replay.
     filled_epoch: LeaderEpoch,
     /// How an accepted loss is given up, once the scan has ended.
@@ -111,7 +110,7 @@ impl Attempt {
             has_unused_batches: false,
             is_incomplete: false,
             has_replaced_segment: false,
-            untried: Offset(0)..Offset(i64::MAX),
+            next_base: Offset(0),
             filled_epoch: LeaderEpoch::NONE,
             loss: None,
             copy: None,
@@ -199,34 +198,17 @@ impl Attempt {
     fn next_segment(&mut self, cx: &mut AttemptContext<'_>) -> Option<AttemptEnd> {
         self.discard_copy(true, cx.operations, cx.fx);
         let segments = cx.log.corrupt_ranges().map(|(segment, _)| segment);
-        let mut untried = Vec::from_iter(segments.filter(|it| self.untried.contains(&it.base)));
-        let is_backward = self
-            .loss
-            .as_ref()
-            .is_some_and(LossPlan::starts_at_last_hole);
-        if is_backward {
-            untried.reverse();
-        }
-        let next = untried.into_iter().find(|it| {
+        let mut untried = segments.filter(|it| self.next_base <= it.base);
+        let next = untried.find(|it| {
             self.is_incomplete |= !cx.log.is_settled(it);
             cx.log.is_settled(it)
         });
-        if let Some(loss) = self
-            .loss
-            .as_mut()
-            .filter(|_| is_backward && self.is_incomplete)
-        {
-            // A skipped segment may have been meant to get a marker of an earlier one.
-            loss.suspend();
-        }
+        drop(untried);
         let Some(segment) = next else {
             return self.audit(0, cx);
         };
         self.holes = cx.log.corrupt_ranges_in(&segment).iter().cloned().collect();
-        match is_backward {
-            true => self.untried.end = segment.base,
-            false => self.untried.start = segment.base.plus(1),
-        }
+        self.next_base = segment.base.plus(1);
         self.copy = Some(SegmentCopy::new(segment));
         self.stage = AttemptStage::BetweenHoles;
         self.proceed(cx)
@@ -311,6 +293,7 @@ impl Attempt {
     fn add(&mut self, search: &Search, parts: Vec<FillPart>) -> bool {
         if let Some(loss) = &mut self.loss
             && search.fill.is_loss_suspended()
+            && search.fill.has_batches()
         {
             loss.suspend();
         }
