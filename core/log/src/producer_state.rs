@@ -387,6 +387,11 @@ impl Producers {
         known.is_some_and(|known| known.transaction.is_some())
     }
 
+    /// The first offset of the producer's open transaction.
+    pub(crate) fn open_since(&self, id: ProducerId) -> Option<Offset> {
+        self.by_id.get(&id)?.transaction.map(Offset)
+    }
+
     /// Ends a producer's transaction, whose `marker` is in a hole. A snapshot from inside the hole
     /// may already have the producer's next transaction, which stays open.
     pub(crate) fn end_without_marker(&mut self, id: ProducerId, marker: i64) {

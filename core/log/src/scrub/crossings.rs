@@ -107,8 +107,6 @@ pub(super) struct Crossings {
     continued: Vec<Crossing>,
     /// The holes that may contain a marker, in order.
     pub holes: Vec<Range<Offset>>,
-    /// By producer ID, the first offsets of the transactions that were open when the scan started.
-    pub unfinished: BTreeMap<i64, Offset>,
 }
 
 impl Log {
@@ -120,16 +118,12 @@ impl Log {
         let first = holes.first().map(|it| it.start).into_iter().chain(skipped);
         let first = first.min().unwrap_or(Offset(0));
         let segments = self.segments.values().filter(|it| 0 < it.size);
-        let unfinished = self.producers.entries();
-        let unfinished = unfinished.filter_map(|it| Some((it.id, Offset(it.transaction?))));
-        let mut found = Crossings {
+        let found = Crossings {
             position: Offset(0),
             open: BTreeMap::new(),
             continued: Vec::new(),
             holes,
-            unfinished: BTreeMap::new(),
         };
-        found.unfinished.extend(unfinished);
         CrossingScan {
             step: Step::BetweenFiles,
             file: None,

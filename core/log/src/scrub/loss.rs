@@ -111,7 +111,7 @@ impl Log {
             let transaction = crossing.transaction;
             let earlier = earlier.iter().find(|it| it.transaction == transaction);
             let stated = earlier.and_then(|it| it.stated);
-            let known = self.known_ending(&crossing, &scan.found);
+            let known = self.known_ending(&crossing);
             let mut place = |ending| self.place_marker(&crossing, ending, &scan.found, &mut plan);
             if known.is_some_and(&mut place) {
                 continue;
@@ -153,7 +153,7 @@ impl Log {
     }
 
     /// The evidence about a transaction. One that the index lists needs no further marker.
-    fn known_ending(&self, crossing: &Crossing, found: &Crossings) -> Option<Ending> {
+    fn known_ending(&self, crossing: &Crossing) -> Option<Ending> {
         let OpenTransaction {
             producer_id, last, ..
         } = crossing.transaction;
@@ -167,7 +167,8 @@ impl Log {
             // The replay has joined this transaction with its producer's next one.
             return None;
         }
-        let is_open = (found.unfinished.get(&producer_id)).is_some_and(|first| *first <= last);
+        let unfinished = self.producers.open_since(ProducerId(producer_id));
+        let is_open = unfinished.is_some_and(|first| first <= last);
         Some(match aborted.is_some() || is_open {
             true => Ending::Continues,
             false => Ending::Marker { commit: true },
@@ -192,7 +193,8 @@ impl Log {
         // The marker must precede the producer's next transaction that is not committed.
         let aborted = self.aborted.overlapping(last, crossing.until.plus(1));
         let aborted = aborted.filter(|it| it.producer_id == producer_id);
-        let unfinished = found.unfinished.get(&producer_id).copied();
+        // It may have started during the scan.
+        let unfinished = self.producers.open_since(ProducerId(producer_id));
         let firsts = aborted.map(|it| Offset(it.first)).chain(unfinished);
         let next = firsts
             .filter(|it| last < *it && *it <= crossing.until)

@@ -1,6 +1,6 @@
 //! Giving up a hole never changes the outcome of a transaction whose marker it may contain.
 
-use ottla_log::{Ending, LogConfig, LossPlan, ScanProgress};
+use ottla_log::{CrossingScan, Ending, LogConfig, LossPlan, ScanProgress};
 use ottla_machine::{Names, Offset};
 
 use crate::harness::{World, drop_file, plain};
@@ -11,8 +11,12 @@ const ABORT: Ending = Ending::Marker { commit: false };
 
 impl World {
     fn plan_loss(&mut self) -> Option<LossPlan> {
+        let scan = self.log.begin_crossing_scan();
+        self.finish_scan(scan)
+    }
+
+    fn finish_scan(&mut self, mut scan: CrossingScan) -> Option<LossPlan> {
         let mut names = Names::new(3);
-        let mut scan = self.log.begin_crossing_scan();
         loop {
             match scan.advance(&mut self.log, &mut names) {
                 ScanProgress::Pending(op) => scan.on_done(self.disk.perform(op)),
@@ -213,4 +217,18 @@ fn marker_survives_if_another_replica_fills_the_hole_that_was_to_get_it() {
     assert!(world.give_up_hole());
     let expected = outcomes(&written(script), script, &[]);
     assert_eq!(outcomes(&replayed(world), script, &[]), expected);
+}
+
+#[test]
+fn transaction_that_starts_during_the_scan_does_not_absorb_a_committed_one() {
+    let mut world = with_hole("a A+", &[1], false);
+    let scan = world.log.begin_crossing_scan();
+    world.append_transactional(0, 1, 0);
+    world.run();
+    let plan = world.finish_scan(scan).expect("all corruption is known");
+    assert!(world.fill_hole(0, &plan, &[]));
+    world.append_marker(0, false, 0);
+    world.run();
+    let found = outcomes(&replayed(world), "a A+ . . a A-", &[]);
+    assert_eq!(found, [(0, false, false), (4, true, false)]);
 }
