@@ -189,7 +189,7 @@ impl UnassignedScan<'_> {
         };
         // An operator's copy under another name has the same id.
         let topic = self.image.topic(Uuid(id));
-        if !topic.is_some_and(|it| *it.name == *key.0) {
+        if topic.is_none_or(|it| *it.name != *key.0) {
             return deletion.is_some_and(|it| it.name == key.0);
         }
         let (topic_id, index) = (Uuid(id), key.1);

@@ -39,9 +39,11 @@ pub(crate) struct Comparisons {
     started: u64,
     /// The requests that wait for the next fetch to each node.
     queued: BTreeMap<(NodeId, Kind), BTreeMap<u32, Request>>,
-    /// The number and the requests of the fetch in flight to each node.
-    in_flight: BTreeMap<(NodeId, Kind), (u64, Vec<(u32, Request)>)>,
+    in_flight: BTreeMap<(NodeId, Kind), Round>,
 }
+
+/// The number of a fetch, and its requests with their slots.
+type Round = (u64, Vec<(u32, Request)>);
 
 /// Probes and fetches use different APIs, so they cannot share a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
