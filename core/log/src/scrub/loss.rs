@@ -6,7 +6,7 @@
 //! | was aborted | the transaction index lists it | at its old offset |
 //! | is still open | the producer state lists it | none |
 //! | was committed | neither lists it | unless its producer's next marker commits it anyway |
-//! | is unknown | recovery has skipped a hole, so both are incomplete | as the operator states |
+//! | is unknown | recovery has skipped a hole, or a segment is lost | as the operator states |
 //!
 //! Invariants:
 //! - Same outcome: no offset is given up while any such transaction has an unknown outcome.
@@ -26,7 +26,8 @@ use ottla_record::{
 };
 
 use super::crossings::{Crossing, CrossingScan, Crossings, OpenTransaction, Successor};
-use crate::Log;
+use crate::verifier::{MISSING, TRUNCATED};
+use crate::{CorruptRange, Log};
 
 /// What became of a transaction within a hole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,6 +153,13 @@ impl Log {
         markers
     }
 
+    /// Whether the transaction index lists every abort. A replay that skips a hole joins a
+    /// transaction with its producer's next one, and a lost segment takes its index file along.
+    fn has_complete_index(&self) -> bool {
+        let is_lost = |it: &CorruptRange| [MISSING, TRUNCATED].contains(&it.why);
+        !self.has_unreplayed_holes() && !self.corrupt_ranges().any(|(_, it)| is_lost(it))
+    }
+
     /// The evidence about a transaction. One that the index lists needs no further marker.
     fn known_ending(&self, crossing: &Crossing) -> Option<Ending> {
         let OpenTransaction {
@@ -163,8 +171,7 @@ impl Log {
             // No replay has seen that marker, so the entry is older than the hole.
             return Some(Ending::Continues);
         }
-        if self.has_unreplayed_holes() {
-            // The replay has joined this transaction with its producer's next one.
+        if !self.has_complete_index() {
             return None;
         }
         let unfinished = self.producers.open_since(ProducerId(producer_id));
@@ -202,7 +209,7 @@ impl Log {
         let ends_alike = match crossing.successor {
             Successor::Marker { commit: later } => later == commit,
             // A complete index shows that those records were committed too.
-            Successor::Records => !self.has_unreplayed_holes(),
+            Successor::Records => self.has_complete_index(),
             Successor::Unrelated => false,
         };
         if ends_alike && next.is_none() {

@@ -232,3 +232,21 @@ fn transaction_that_starts_during_the_scan_does_not_absorb_a_committed_one() {
     let found = outcomes(&replayed(world), "a A+ . . a A-", &[]);
     assert_eq!(found, [(0, false, false), (4, true, false)]);
 }
+
+#[test]
+fn index_that_is_lost_with_its_segment_shows_no_commit() {
+    for has_inventory in [true, false] {
+        let (mut disk, _, mut checkpoints) = crashed(written("a | A- . | . | a A+"));
+        for suffix in ["log", "index", "timeindex", "txnindex", "snapshot"] {
+            if named(&disk, suffix).contains(&1) {
+                drop_file(&mut disk, &path(1, suffix));
+            }
+        }
+        checkpoints.inventory.take_if(|_| !has_inventory);
+        let mut world = checkpoints.open(disk, 2);
+        world.scrub();
+        assert_eq!(world.holes(), [(1, 3)], "{has_inventory}");
+        assert!(!world.give_up_hole(), "{has_inventory}");
+        assert_eq!(world.unknown(), [(0, false)]);
+    }
+}
