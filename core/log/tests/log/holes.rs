@@ -397,9 +397,12 @@ fn delete_below(world: &mut World, end: i64) {
     if !world.config.tiered {
         world.log.advance_start(Offset(end));
     }
-    // The first check may have to write a snapshot.
-    for _ in 0..2 {
+    // The first checks may have to wait for the store's producer state, and write a snapshot.
+    for _ in 0..3 {
         world.log.retain(world.now, &mut world.fx, &mut Vec::new());
+        if let Some(at) = world.log.awaits_producers() {
+            world.log.restore_producers(at, &[]);
+        }
         world.run();
     }
     assert_eq!(named(&world.disk, "log")[0], end);
