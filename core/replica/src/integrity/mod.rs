@@ -20,7 +20,6 @@
 //! | | Searching | an operator accepts the loss | Accepted |
 //! | | Failed | an operator accepts the loss | GivingUp |
 //! | | GivingUp | an attempt that gives records up has tried every hole | Failed |
-//! | | Failed, GivingUp | the replica is replaced | Searching, Accepted |
 //! | | any | the log has no holes | None |
 //! | waiver | none | an operator accepts the loss while the trust is Waiting | granted |
 //! | | granted | a new leader epoch | none |
@@ -29,7 +28,7 @@
 //! | | any | the follower accepts a response of its leader | none |
 //! | files | Present | another program removes them | Removed |
 //! | | Removed | the remains are reopened | Present |
-//! | | any | the replica is replaced | Replacing |
+//! | | any | the replica is replaced | Replacing; all other parts start again |
 //! | | Replacing | the empty log is created | Present |
 //!
 //! Invariants
@@ -248,12 +247,12 @@ impl Integrity {
         self.trust = self.trust.doubted();
     }
 
-    /// The replica is lost, and restarts empty.
+    /// The replica is lost, and restarts empty. No fact about the old log applies to the new one.
     pub fn on_replaced(&mut self) {
-        self.files = Files::Replacing;
-        if self.has_holes() {
-            self.holes = Holes::open(None, self.holes.is_accepted());
-        }
+        *self = Integrity {
+            files: Files::Replacing,
+            ..Integrity::default()
+        };
     }
 
     /// A log starts to open.

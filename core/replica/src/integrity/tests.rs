@@ -248,6 +248,18 @@ fn removed_log_is_either_reopened_unconfirmed_or_replaced() {
 }
 
 #[test]
+fn replacement_inherits_nothing() {
+    let mut integrity = unrepairable();
+    integrity.on_step(Step::Lead);
+    assert!(integrity.on_loss_accepted());
+    integrity.on_attempt_started(false);
+    integrity.on_truncation_refused();
+    integrity.on_replaced();
+    integrity.on_log_created();
+    assert_eq!(integrity, Integrity::default());
+}
+
+#[test]
 #[should_panic(expected = "only an elected replica waits")]
 fn check_rejects_a_waiting_follower() {
     let mut integrity = Integrity::default();

@@ -7,7 +7,7 @@ use ottla_shard::limits::REPLICATION_BACKOFF_MS;
 
 use crate::comparisons::{ends_at, show_open_log};
 use crate::inventory::{end, start};
-use crate::replication::{give, led, replicating};
+use crate::replication::{follow_in_new_fetcher, give, led, replicating};
 use crate::world::{Setting, World};
 
 const RETENTION_MS: i64 = 60_000;
@@ -101,6 +101,29 @@ fn follower_below_the_erased_offset_is_replaced_and_inherits_it() {
     assert!(!world.replica().damaged);
     let read = world.answer_read(replicating_as_leader(&world, 0));
     assert_eq!(read.map(|it| it.erased_offset), Ok(Some(Offset(2))));
+}
+
+#[test]
+fn replacement_of_a_confirmed_replica_completes_its_log_before_it_leads() {
+    let mut world = absent_replica(Some(0));
+    for isr in [&[1, 2][..], &[2]] {
+        world.cluster.isr(1, 0, isr);
+        follow_in_new_fetcher(&mut world);
+    }
+    supply(&mut world, 1, Some(2), 9);
+    world.cluster.lose(1, 0);
+    world.follow();
+    world.run();
+    show_open_log(&mut world);
+    world.rounds.clear();
+    world.cluster.elect_uncleanly(1, 0, 1);
+    world.follow();
+    world.run();
+    assert!(!world.leads());
+    give(&mut world, 0, ends_at(1));
+    supply(&mut world, 0, Some(0), 1);
+    assert!(world.leads());
+    assert_eq!(world.all(1, 0), [(0, "value".to_owned())]);
 }
 
 /// A fetch by the elected replica, which a follower serves.
