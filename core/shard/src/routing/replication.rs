@@ -191,7 +191,13 @@ impl Shard {
         read: &Read,
         fx: &mut ShardEffects,
     ) {
+        let by = (follower.node, read.current_leader_epoch);
+        self.on_replica_request(now, slot, by, read.log_start, fx);
         let partition = &mut self.partitions[slot];
+        if !partition.partners.admits(follower.node) {
+            // The fetch is rejected. In the ISR, its follower would block `acks=all` writes.
+            return;
+        }
         if (self.comparisons.latecomers).on_fetch(slot, partition, follower.node, read) {
             sometimes!(
                 fx,
@@ -206,8 +212,6 @@ impl Shard {
             return self.truncate(now, slot, TruncationTarget::EndAt(end), fx);
         }
         let effect = isr::record_fetch(now, partition, follower, read, self.metadata.image());
-        let by = (follower.node, read.current_leader_epoch);
-        self.on_replica_request(now, slot, by, read.log_start, fx);
         if effect == FetchEffect::Ignored {
             return;
         }

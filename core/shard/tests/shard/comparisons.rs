@@ -273,10 +273,13 @@ fn leading_without_node_2() -> World {
     cluster.isr(1, 0, &[1]);
     cluster.elect(1, 0, 1);
     let mut world = start(disk, cluster, true);
-    assert!(world.leads());
+    // A fenced broker is not probed, so its fetch must not use up the one repeated comparison.
+    let rejected = Some(ErrorCode::UnknownLeaderEpoch);
+    assert_eq!(world.answer_read(longer_log()).err(), rejected);
     world.cluster.broker(2, "rack");
     world.follow();
-    world.run();
+    assert_eq!(world.answer_read(longer_log()).err(), rejected);
+    assert!(world.leads());
     world
 }
 

@@ -3,7 +3,7 @@
 use ottla_log::inventory::Partners;
 use ottla_machine::{LeaderEpoch, NodeId, Offset};
 use ottla_protocol::ErrorCode;
-use ottla_shard::{Read, limits};
+use ottla_shard::{Follower, Isolation, Read, limits};
 
 use crate::inventory::{edit, end, save_inventory, segment};
 use crate::replication::{give, replicating};
@@ -79,6 +79,26 @@ fn returning_replica_gets_records_only_once_the_inventory_admits_it() {
     world.run();
     assert_eq!(fetch(&mut world), Ok(Offset(2)));
     assert!(!leads_after_torn_writes(world, only(1, 1)));
+}
+
+#[test]
+fn returning_replica_joins_the_isr_only_once_it_can_fetch() {
+    let mut world = leader_without_node_3(true);
+    world.cluster.broker(3, "rack");
+    world.follow();
+    let epoch = world.cluster.image().broker(NodeId(3)).map(|it| it.epoch);
+    let read = Read {
+        isolation: Isolation::Replica(Follower {
+            node: NodeId(3),
+            epoch: epoch.expect("node 3 is registered"),
+        }),
+        ..replicating(3, 2)
+    };
+    let rejection = world.answer_read(read).err();
+    assert_eq!(rejection, Some(ErrorCode::UnknownLeaderEpoch));
+    assert_eq!(world.wishes, []);
+    world.answer_read(read).expect("a response");
+    assert_eq!(world.wishes[0].isr.len(), 3);
 }
 
 #[test]
