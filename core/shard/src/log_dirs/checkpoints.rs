@@ -9,7 +9,7 @@
 //! | idle | the same, and the spare space is too small | reserving it, then saving even if that fails |
 //! | saving | replaced and durable | saving the next, or idle |
 //! | appending to the inventory | a transient fault | replacing it |
-//! | saving the inventory | the disk is full, and a deletion waits | releasing the spare space, then saving again |
+//! | saving the inventory | the disk is full, and a deletion or a returning replica waits | releasing the spare space, then saving again |
 //! | saving | a transient fault | idle, still changed: retried when due |
 //!
 //! Invariants
@@ -489,11 +489,11 @@ impl Checkpoints {
     }
 
     /// Handles a completed operation. Returns the result of the save once it has ended.
-    /// `frees_space` is whether a deletion waits for it.
+    /// `uses_spare` is whether a deletion or a returning replica waits for it.
     pub fn on_done(
         &mut self,
         (seq, result): (u64, Result<DiskOutput, Fault>),
-        frees_space: bool,
+        uses_spare: bool,
         operations: &mut Operations,
         fx: &mut impl Emit,
     ) -> Option<Result<(), Fault>> {
@@ -501,7 +501,7 @@ impl Checkpoints {
         let progress = match &mut save.step {
             SaveStep::Replacing(rewrite) if rewrite.owns(seq) => {
                 let progress = rewrite.on_done(seq, result, fx);
-                return self.on_progress(progress, frees_space, operations, fx);
+                return self.on_progress(progress, uses_spare, operations, fx);
             }
             SaveStep::Appending(number, append) if *number == seq => {
                 match append.on_done(result) {
@@ -550,14 +550,13 @@ impl Checkpoints {
     fn on_progress(
         &mut self,
         progress: Progress,
-        frees_space: bool,
+        uses_spare: bool,
         operations: &mut Operations,
         fx: &mut impl Emit,
     ) -> Option<Result<(), Fault>> {
         let save = self.saving.as_mut().expect("a save is in progress");
         let is_inventory = matches!(save.files.front(), Some((INVENTORY, _)));
-        // Only a deletion gives the space back.
-        let may_release = is_inventory && frees_space && !save.has_released_spare;
+        let may_release = is_inventory && uses_spare && !save.has_released_spare;
         match progress {
             Progress::Pending => None,
             Progress::Done => self.on_file_replaced(operations, fx),
