@@ -18,7 +18,7 @@
 //! - Reported last: the offset rises only with the swap. A supplier that reports it no longer has
 //!   the records that the removed tombstones have deleted.
 
-use ottla_machine::{LeaderEpoch, NodeId, Now, Offset};
+use ottla_machine::{NodeId, Now, Offset};
 
 use crate::Log;
 use crate::disk::file_names::{ERASED, name};
@@ -29,8 +29,6 @@ use crate::rewrites::Purpose;
 pub struct Supplier {
     /// Its node.
     pub node: NodeId,
-    /// The leader epoch of the fetch.
-    pub leader_epoch: LeaderEpoch,
     /// Its [`Log::erased_offset`], unless it runs Kafka or Ottla 0.4.0.
     pub erased_offset: Option<Offset>,
 }
@@ -123,6 +121,13 @@ impl Log {
             return Continuity::Pending;
         }
         Continuity::Intact
+    }
+
+    /// Forgets a supplier that no longer leads, because its log may be another one when it leads
+    /// again. A new epoch of the same leader must not end a copy: each replacement causes one, so
+    /// two copies would restart each other forever.
+    pub fn follow_supplier(&mut self, leader: NodeId) {
+        self.erased.supplier.take_if(|it| it.node != leader);
     }
 
     /// Limits the erased offset to the log's end, because all later records will be complete. It is

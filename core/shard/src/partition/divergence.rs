@@ -24,7 +24,6 @@ impl Partition {
     pub fn continue_from(&mut self, now: Now, node: NodeId, part: &Fetched) -> Continuity {
         let supplier = Supplier {
             node,
-            leader_epoch: part.leader_epoch,
             erased_offset: part.erased_offset,
         };
         let log = self.open_log_mut().expect("a fetching replica is open");

@@ -31,7 +31,8 @@ impl Partition {
             replicas: metadata.replicas.clone(),
             min_insync_replicas: self.min_insync_replicas(),
         };
-        let is_elected = metadata.leader == self.node;
+        let leader = metadata.leader;
+        let is_elected = leader == self.node;
         let leads = is_elected && !self.awaits_manifest() && self.integrity.may_lead();
         if leads || !is_elected && view.shows_complete_log() {
             self.store.on_current(term.epoch);
@@ -40,6 +41,9 @@ impl Partition {
             self.store.forget();
         }
         let replica = self.replica_mut().expect("an open partition has a log");
+        if !is_elected {
+            replica.log_mut().follow_supplier(leader);
+        }
         let unstable = replica.log().first_unstable_offset();
         sometimes!(fx, "a log was opened with an open transaction", if unstable.is_some());
         let epoch = |replica: &Replica| replica.leader().map_or(LeaderEpoch::NONE, Leader::epoch);

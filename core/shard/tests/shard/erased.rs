@@ -155,11 +155,27 @@ fn copy_starts_again_if_the_erased_offset_rises() {
     assert!(is_lost(&world));
 }
 
+/// The controller starts such an epoch whenever it places the replacement of a lost replica.
 #[test]
-fn copy_starts_again_under_another_leader() {
+fn copy_continues_in_a_new_epoch_of_the_same_leader() {
     for erased in [Some(5), UNREPORTED] {
         let mut world = new_replica();
         start_copy(&mut world, erased, 9);
+        reelect(&mut world, 1);
+        supply(&mut world, 1, erased, 9);
+        supply(&mut world, 2, erased, 9);
+        assert!(!is_lost(&world));
+    }
+}
+
+#[test]
+fn copy_starts_again_after_a_change_of_leader() {
+    for erased in [Some(5), UNREPORTED] {
+        let mut world = new_replica();
+        start_copy(&mut world, erased, 9);
+        world.cluster.elect(1, 0, Metadata::NO_LEADER.0);
+        world.follow();
+        world.run();
         reelect(&mut world, 1);
         supply(&mut world, 1, erased, 9);
         assert!(is_lost(&world));
