@@ -1,7 +1,7 @@
 //! Routes corruption in an open log: from the read that meets it, through the scrubber that
 //! confirms it, to its repair. None of this affects another partition.
 
-use ottla_log::{CorruptRange, Verification};
+use ottla_log::{CorruptRange, LogEvent, Verification};
 use ottla_machine::{DiskOutput, Emit, Fault, File, Level, Now, Offset, Op, sometimes};
 use ottla_protocol::ErrorCode;
 
@@ -296,6 +296,30 @@ impl Shard {
 
     /// Takes an open log out of service, until it is replaced or opened again.
     pub(super) fn abandon_log(&mut self, now: Now, slot: u32, why: &str, fx: &mut ShardEffects) {
+        let events = self.stop_serving(slot, why, fx);
+        self.on_log_events(now, slot, events, fx);
+    }
+
+    /// Replaces a follower's log that may have missed a tombstone or a marker. Its files are
+    /// intact, so it does not count as corrupt.
+    pub(super) fn replace_outdated(&mut self, now: Now, slot: u32, fx: &mut ShardEffects) {
+        sometimes!(fx, "a follower may have missed a removed tombstone");
+        let partition = &self.partitions[slot];
+        let why = format!(
+            "{}: the leader, node {}, may have removed tombstones or transaction markers that this \
+             replica has not received, so it fetches the partition again",
+            partition.dir_name, partition.metadata.leader
+        );
+        let mut events = self.stop_serving(slot, &why, fx);
+        events.retain(|it| !matches!(it, LogEvent::Corrupt(_)));
+        self.on_log_events(now, slot, events, fx);
+        fx.note(Level::Warn, why);
+        self.partitions[slot].mark_corrupt();
+        self.replace_if_lost(now, slot, fx);
+        self.partitions.mark_dirty(slot);
+    }
+
+    fn stop_serving(&mut self, slot: u32, why: &str, fx: &mut ShardEffects) -> Vec<LogEvent> {
         sometimes!(fx, "an open replica was given up as lost");
         // The next opening compares the files with the last state of this log.
         self.partitions[slot].record_offsets(&mut self.dirs, fx);
@@ -306,6 +330,6 @@ impl Shard {
         let log = replica.expect("the replica has a log").log_mut();
         log.abandon(why, fx, &mut events);
         self.tail_budget.count(slot, &mut self.partitions);
-        self.on_log_events(now, slot, events, fx);
+        events
     }
 }

@@ -66,15 +66,7 @@ impl Shard {
                     self.partitions.mark_dirty(slot);
                 }
                 Some((slot, FetchAction::Truncate(target))) => self.truncate(now, slot, target, fx),
-                Some((slot, FetchAction::Replace)) => {
-                    sometimes!(fx, "a follower may have missed a removed tombstone");
-                    let why = format!(
-                        "the leader, node {}, may have removed tombstones or transaction markers \
-                         that this replica has not received",
-                        key.0
-                    );
-                    self.abandon_log(now, slot, &why, fx);
-                }
+                Some((slot, FetchAction::Replace)) => self.replace_outdated(now, slot, fx),
                 None => {}
             }
         }

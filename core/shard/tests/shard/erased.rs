@@ -99,6 +99,8 @@ fn follower_below_the_erased_offset_is_replaced_and_inherits_it() {
     reelect(&mut world, 2);
     supply(&mut world, 2, Some(2), 9);
     assert!(!world.replica().damaged);
+    assert_eq!(world.metric("ottla_replica_corruptions_total"), 0);
+    assert_eq!(world.metric("ottla_replicas_repairing"), 0);
     let read = world.answer_read(replicating_as_leader(&world, 0));
     assert_eq!(read.map(|it| it.erased_offset), Ok(Some(Offset(2))));
 }
