@@ -5,7 +5,7 @@
 //! | this log, when another replica supplies records | [`Continuity`] |
 //! |---|---|
 //! | ends at or beyond the supplier's erased offset | intact |
-//! | is empty | pending until it has stored that offset as its own, then intact |
+//! | has no local records | pending until it has stored that offset as its own, then intact |
 //! | was empty when this [`Supplier`] sent its first records | intact |
 //! | otherwise | broken |
 //!
@@ -96,7 +96,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Continuity {
         let end = self.assigned();
-        let is_empty = end <= self.start_offset();
+        let is_empty = end <= self.local_start();
         let is_same = self.erased.supplier == Some(supplier);
         let is_copying = is_empty || is_same || end < self.erased.offset;
         let erased = match supplier.erased_offset {

@@ -1,7 +1,7 @@
 //! The erased offset covers every tombstone that compaction has removed, even across crashes.
 
-use ottla_log::{Deletions, LogPhase, Start};
-use ottla_machine::{Offset, Rng};
+use ottla_log::{Continuity, Deletions, LogConfig, LogPhase, RemoteState, Start, Supplier};
+use ottla_machine::{LeaderEpoch, NodeId, Offset, Rng};
 use ottla_record::{Builder, BuilderSettings};
 use ottla_testdisk::Disk;
 
@@ -134,4 +134,31 @@ fn another_cleaner_may_have_removed_any_tombstone_of_the_compacted_range() {
     let mut of_kafka = disk;
     drop_file(&mut of_kafka, "t-0/00000000000000000000.erased");
     assert_eq!(erased_offset(opening(of_kafka, cleaned)), cleaned);
+}
+
+/// A topic may be tiered once it is no longer compacted.
+#[test]
+fn log_that_starts_after_remote_records_copies_like_an_empty_one() {
+    let tiered = LogConfig {
+        tiered: true,
+        ..LogConfig::default()
+    };
+    let disk = with_expired_tombstones(2).disk.killed();
+    let mut world = World::cutting(disk, tiered, 0, 0, 2);
+    world.log.continue_after(RemoteState {
+        end: Offset(20),
+        epochs: vec![(LeaderEpoch(0), Offset(0))],
+        producers: Default::default(),
+    });
+    world.run();
+    assert!(world.log.is_remote(Offset(19)));
+    let supplier = Supplier {
+        node: NodeId(2),
+        erased_offset: Some(Offset(30)),
+    };
+    for expected in [Continuity::Pending, Continuity::Intact] {
+        let continuity = world.log.continue_from(world.now, supplier, Offset(40));
+        assert_eq!(continuity, expected);
+        world.run();
+    }
 }
