@@ -55,8 +55,8 @@ pub(crate) struct Repair {
     /// Permanently give up the records that no reachable replica has, and keep all others
     #[arg(long, requires = "topic")]
     accept_loss: bool,
-    /// The outcome of a transaction that the command has named: commit, abort, or continue if it did
-    /// not end within the lost records
+    /// The outcome of a transaction that the command has named by its first offset: commit, abort,
+    /// or continue if it did not end within the lost records
     #[arg(long, value_name = "PARTITION@OFFSET=OUTCOME", value_parser = parse_outcome)]
     #[arg(requires = "accept_loss")]
     outcome: Vec<((TopicPartition, i64), TransactionOutcome)>,

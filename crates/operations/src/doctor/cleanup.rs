@@ -86,8 +86,8 @@ pub(super) fn unused_directories(now: &Snapshot) -> Option<Finding> {
             .because_of(found)
             .because("They may have deleted records, or the only copy of lost ones.")
             .advise(
-                "The broker's log has the reason, and `ottla log dump` reads the records. Remove \
-                 those that you do not need. The broker lists them until its next start.",
+                "`ottla log dump` reads their records. Remove the directories that you do not \
+                 need. The broker lists a removed directory until its next start.",
             )
     })
 }
