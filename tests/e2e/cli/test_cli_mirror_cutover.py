@@ -227,6 +227,29 @@ def test_mirror_compares_keys_after_tombstones_may_have_expired(pair: Pair, is_d
 
 
 @pytest.mark.nightly
+def test_mirror_keeps_a_comparison_although_a_later_one_fails(pair: Pair) -> None:
+    configs = ["cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0", "delete.retention.ms=0"]
+    pair.old("topic", "create", pair.topic, "-p", 2, *(word for it in configs for word in ("-c", it)))
+    keys = {0: "other", 1: "old"}
+    for partition in keys:
+        pair.old("produce", pair.topic, "-p", partition, "-K", "=", stdin="old=1\nkept=2\n")
+    copy(pair, "-c", "delete.retention.ms=86400000")
+    for partition, key in keys.items():
+        pair.old("produce", pair.topic, "-p", partition, "-k", key, "--tombstone")
+
+    def are_removed() -> bool:
+        for partition in keys:
+            pair.old("produce", pair.topic, "-p", partition, "-k", "roll", "-v", "")
+        records = stored(pair.source, pair.topic)
+        return all(it.key != key.encode() for partition, key in keys.items() for it in records[partition])
+
+    eventually(are_removed, "the removal of the tombstones")
+    pair.old("topic", "alter", pair.topic, "-c", "delete.retention.ms=86400000", "--yes")
+    output = "".join(pair.old.error(*pair.command) for _ in range(2))
+    assert (output.count("Comparing orders-0"), output.count("Comparing orders-1")) == (1, 2)
+
+
+@pytest.mark.nightly
 def test_verify_leaves_out_a_compacted_partition_that_lags(pair: Pair) -> None:
     pair.old("topic", "create", pair.topic, "-c", "cleanup.policy=compact")
     produce(pair, range(2))

@@ -53,11 +53,10 @@ impl Audit {
         let is_reached =
             |id: &TopicPartition, end: &mut End| end.offset <= session.state.partitions[id].next;
         let reached = Vec::from_iter(self.0.extract_if(.., is_reached));
-        let mut compared = BTreeSet::new();
         for (id, end) in reached {
-            if session.state.partitions[&id].checked.is_none() {
+            let is_in_doubt = session.state.partitions[&id].checked.is_none();
+            if is_in_doubt {
                 compare_keys(session, &id, observer).await?;
-                compared.insert(id.clone());
             }
             let checked = Checked {
                 time_ms: end.time_ms,
@@ -65,12 +64,13 @@ impl Audit {
             };
             let copied = session.state.partitions.get_mut(&id);
             copied.expect("it is being copied").checked = Some(checked);
+            if is_in_doubt {
+                // A failure in a later comparison starts a new session, which must not repeat this.
+                let entries = session.entries(BTreeSet::from([id]));
+                session.save(entries).await?;
+            }
         }
-        if compared.is_empty() {
-            return Ok(());
-        }
-        let entries = session.entries(compared);
-        session.save(entries).await
+        Ok(())
     }
 }
 
