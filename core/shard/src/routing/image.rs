@@ -150,6 +150,9 @@ impl Shard {
                     (self.absences).on_left_isr(slot, self.metadata.applied_offset());
                 }
                 let was_tiered = partition.settings.log.tiered;
+                if partition.settings.standby_source.is_some() {
+                    self.comparisons.latecomers.forget(slot); // also after its promotion
+                }
                 if partition.update_settings(settings) {
                     sometimes!(fx, "a replica's settings changed");
                     if partition.settings.log.tiered != was_tiered {

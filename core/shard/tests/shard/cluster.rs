@@ -74,6 +74,15 @@ impl Cluster {
         }));
     }
 
+    pub fn remove_config(&mut self, topic: &str, name: &str) {
+        self.apply(MetadataRecord::Config(ConfigRecord {
+            resource_type: 2,
+            resource_name: topic.into(),
+            name: name.into(),
+            value: None,
+        }));
+    }
+
     /// Sets a cluster-wide broker config.
     pub fn broker_config(&mut self, name: &str, value: &str) {
         self.apply(MetadataRecord::Config(ConfigRecord {

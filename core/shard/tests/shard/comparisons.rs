@@ -2,10 +2,11 @@
 //! files until its leader has shown a log.
 
 use ottla_machine::{LeaderEpoch, Offset};
-use ottla_protocol::ErrorCode;
+use ottla_protocol::{ErrorCode, standby};
 use ottla_shard::{FETCH_AT_HOLE, Fetched, LOG_END_PROBE, Read, limits};
 
 use crate::cluster::DIR_ID;
+use crate::deletion::delete;
 use crate::inventory::{edit, end, flip_last_bit, save_inventory, segment, start};
 use crate::replication::{following, give, led, replicating};
 use crate::world::{Setting, World};
@@ -325,6 +326,39 @@ fn late_replica_truncates_if_the_leader_has_written_or_cannot_take_its_records()
             ..longer_log()
         };
         let response = world.answer_read(beyond_its_write).expect("a response");
+        assert_eq!(response.diverging, Some((LeaderEpoch(1), Offset(2))));
+    }
+}
+
+#[test]
+fn leader_that_has_deleted_its_own_records_takes_none_of_an_earlier_epoch() {
+    let mut world = leading_without_node_2();
+    world.produce(1, 0, 1, "new");
+    world.run();
+    world.query(1, 0, delete(3));
+    let beyond_its_write = Read {
+        from: Offset(9),
+        ..longer_log()
+    };
+    let response = world.answer_read(beyond_its_write).expect("a response");
+    assert_eq!(response.diverging, Some((LeaderEpoch(1), Offset(3))));
+    world.run();
+    assert!(world.leads());
+}
+
+#[test]
+fn leader_that_has_been_a_standby_takes_no_records_of_a_late_replica() {
+    for is_promoted in [false, true] {
+        let mut world = leading_without_node_2();
+        world.cluster.config("t", standby::SOURCE, "source");
+        world.follow();
+        world.run();
+        if is_promoted {
+            world.cluster.remove_config("t", standby::SOURCE);
+            world.follow();
+            world.run();
+        }
+        let response = world.answer_read(longer_log()).expect("a response");
         assert_eq!(response.diverging, Some((LeaderEpoch(1), Offset(2))));
     }
 }

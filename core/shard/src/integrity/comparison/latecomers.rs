@@ -1,9 +1,12 @@
 //! A restarted replica may start to lead without the response of another one, because nothing shows
 //! that its disk has lost its last records. If that replica returns with a log that continues the
 //! leader's, and the leader has written nothing, the leader is compared again and takes those
-//! records. That is as safe as if both had started together.
+//! records. Each replica causes that at most once per leader epoch.
 //!
-//! Each replica causes that at most once per leader epoch.
+//! Invariants
+//! - No record has the leader's epoch yet, so every log that matched the leader's still does.
+//! - The leader has acknowledged nothing that relies on its end, so those records are like requests
+//!   that arrive late. A standby does: it skips markers, and reports its end to the mirror.
 
 use std::collections::BTreeMap;
 
@@ -53,11 +56,15 @@ fn continues_log(partition: &Partition, read: &Read) -> bool {
     // An unclean election has given those records up, and a manifest may have the leader's epoch.
     let settings = &partition.settings;
     let is_clean = metadata.unclean_epoch <= last && !settings.allows_unclean_elections;
+    // The leader may have written records and deleted them, together with their epoch.
+    let has_deleted_all = Offset(0) < log.start_offset() && log.assigned() <= log.start_offset();
     log.assigned() < read.from
         && read.current_leader_epoch == metadata.leader_epoch
         && (LeaderEpoch(0)..metadata.leader_epoch).contains(&last)
         && log.epoch_end(last).1 == log.assigned()
+        && !has_deleted_all
         && is_clean
+        && settings.standby_source.is_none()
         && !settings.log.tiered
         && log.holes().next().is_none()
         && replica.leader().is_some()
