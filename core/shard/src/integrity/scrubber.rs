@@ -141,7 +141,11 @@ impl ScrubberState {
     /// Queues a segment at full speed. The request is dropped if that is being compacted.
     pub fn request(&mut self, slot: u32, dir: usize, base: Offset, timers: &mut ShardTimers) {
         for lane in self.lanes.iter_mut().filter(|it| it.dir == dir) {
-            if let LaneWork::Requested(segments) = &mut lane.work {
+            // An audit repeats its request while a large segment is being read.
+            let current = lane.scan.as_ref().map(|it| (it.slot, it.segment.base));
+            if let LaneWork::Requested(segments) = &mut lane.work
+                && current != Some((slot, base))
+            {
                 segments.insert(slot, base);
             }
         }

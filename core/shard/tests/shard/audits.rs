@@ -5,7 +5,7 @@ use ottla_shard::limits;
 
 use crate::holes::{flip, intact, stopped, without};
 use crate::inventory::start;
-use crate::world::World;
+use crate::world::{World, at};
 
 /// An in-sync replica that has not noticed the corruption of these offsets. Node 3 is leaving.
 fn shrinking(leader: i32, corrupt: &[i64]) -> World {
@@ -66,4 +66,23 @@ fn hole_that_no_replica_can_fill_does_not_block_the_reassignment() {
     world.serve_repairs(20, &[(2, &without(&[1])), (3, &without(&[1]))]);
     assert_eq!(world.holes(), [(1, 2)]);
     assert_eq!(world.proposed(), [1, 2, 3]);
+}
+
+#[test]
+fn audit_reads_each_segment_once_although_that_outlasts_its_retry() {
+    let scrubbed_bytes = |operation_ms: i64| {
+        let (disk, mut cluster) = stopped(true);
+        cluster.broker_config("log.scrub.bytes.per.second", "0");
+        let mut world = start(disk, cluster, true);
+        world.cluster.shrink(1, 0, &[3]);
+        world.follow();
+        for _ in 0..100 {
+            world.now = at(world.now.wall.0 + operation_ms);
+            world.happen();
+            world.settle();
+        }
+        assert_eq!(world.proposed(), [1, 2, 3]);
+        world.metric("ottla_scrubbed_bytes_total")
+    };
+    assert_eq!(scrubbed_bytes(limits::AUDIT_RETRY_MS), scrubbed_bytes(1));
 }
