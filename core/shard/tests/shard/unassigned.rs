@@ -189,3 +189,16 @@ fn deletion_removes_the_copy_of_a_move_but_not_that_of_an_operator() {
     cluster.delete("t", 1);
     assert_eq!(copies(&start(disk, cluster, true)), ["saved-0"]);
 }
+
+#[test]
+fn deletion_keeps_a_stray_directory_that_is_named_after_the_successor_of_its_topic() {
+    let (mut disk, mut cluster, _) = stopped(true);
+    // Release 0.4.0 gave this name to the directory of an earlier topic `t`.
+    let earlier = format!("t-0.{}-stray", "01".repeat(16));
+    let bytes = disk.bytes(&format!("t-0/{}", segment(0))).expect("a file");
+    disk.put(&earlier, &segment(0), &bytes);
+    cluster.delete("t", 1);
+    let mut world = start(disk, cluster, true);
+    world.pass(limits::STRAY_CHECK_MS);
+    assert_eq!(copies(&world), [earlier]);
+}
