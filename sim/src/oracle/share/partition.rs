@@ -212,7 +212,7 @@ impl SharePartition {
             let (count, was) = before.mark(offset);
             let is_sent = |kind| self.acknowledged.contains(&(offset, kind));
             let is_void = source.may_be_void(scene, *partition, offset)
-                || (self.may_skip_aborted && source.is_aborted(offset));
+                || (self.may_skip_aborted && source.is_aborted(scene, *partition, offset));
             let has_failed = is_sent(Acknowledge::Reject) || least <= count + 1;
             let is_justified = match (was, mark.map(|it| it.1)) {
                 (ACKNOWLEDGED | ARCHIVED, state) => state.is_none(),

@@ -7,7 +7,7 @@ use ottla_metadata::{Image, Resource, resource_type};
 
 use crate::history::{Partition, RecordId};
 use crate::oracle::Scene;
-use crate::readers::observer::PartitionTruth;
+use crate::readers::observer::{LogCursor, PartitionTruth};
 use crate::script::Nanos;
 
 /// A committed record that is not a control record.
@@ -67,10 +67,20 @@ impl Source {
         })
     }
 
-    /// Whether an offset belongs to an aborted transaction.
-    pub fn is_aborted(&self, offset: i64) -> bool {
-        let record = self.records.get(&offset);
-        record.is_some_and(|it| it.is_visible == Some(false))
+    /// Whether an offset belongs to an aborted transaction. As in Kafka, a restarted leader applies
+    /// a marker that is not committed yet. The coordinator's decision is final by then.
+    pub fn is_aborted(&self, scene: &Scene<'_>, partition: Partition, offset: i64) -> bool {
+        let open = self.open.iter().find(|(_, it)| it.contains(&offset));
+        let Some(((producer, _), truth)) = open.zip(scene.truth(partition)) else {
+            let record = self.records.get(&offset);
+            return record.is_some_and(|it| it.is_visible == Some(false));
+        };
+        scene.nodes.iter().any(|node| {
+            let tail = LogCursor::at(truth.log.end()).read(node.media, &truth.log.dir, i64::MAX);
+            let mut markers = tail.iter().filter(|it| it.header.is_control());
+            let marker = markers.find(|it| it.header.producer_id == *producer);
+            marker.is_some_and(|it| !it.commits(node.media))
+        })
     }
 
     /// Whether compaction may have removed a record.
