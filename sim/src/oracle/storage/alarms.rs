@@ -28,12 +28,14 @@ enum Cause {
 }
 
 /// Words of a message, and the least fault that explains it. The first match counts.
-const ALARMS: [(&str, Cause); 23] = [
+const ALARMS: [(&str, Cause); 24] = [
     // The network and the store have faults that the fault log does not record.
     ("in the object store", Cause::Nothing),
     ("from the leader is corrupt", Cause::Nothing),
     ("rejected a batch from the leader", Cause::Nothing),
     ("fetching it again", Cause::Nothing),
+    // An election that interrupts a copy is enough, and the log itself is intact.
+    ("may have removed tombstones", Cause::Nothing),
     ("truncating the log there", Cause::Crash),
     ("follow a gap", Cause::Crash),
     ("torn write", Cause::Crash),
