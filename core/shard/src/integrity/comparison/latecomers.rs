@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_machine::{LeaderEpoch, NodeId};
+use ottla_machine::{LeaderEpoch, NodeId, Offset};
 
 use crate::Read;
 use crate::partition::Partition;
