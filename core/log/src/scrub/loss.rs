@@ -207,7 +207,10 @@ impl Log {
             .filter(|it| last < *it && *it <= crossing.until)
             .min();
         let ends_alike = match crossing.successor {
-            Successor::Marker { commit: later } => later == commit,
+            // Another replica may still fill a second hole, with an abort that the index lacks.
+            Successor::Marker { commit: later } => {
+                later == commit && (self.has_complete_index() || found.holes.len() == 1)
+            }
             // A complete index shows that those records were committed too.
             Successor::Records => self.has_complete_index(),
             Successor::Unrelated => false,

@@ -220,6 +220,21 @@ fn marker_survives_if_another_replica_fills_the_hole_that_was_to_get_it() {
 }
 
 #[test]
+fn stated_commit_survives_if_another_replica_supplies_a_later_abort() {
+    let script = "a A+ . . a A- a A+";
+    let (_, batches, _) = crashed(written(script));
+    let mut world = with_hole(script, &[1, 4, 5, 6], true);
+    assert!(!world.give_up_hole());
+    world.log.state_outcome(Offset(0), COMMIT);
+    let plan = world.plan_loss().expect("all corruption is known");
+    assert!(!world.fill_hole(0, &plan, &[]));
+    assert!(world.fill_hole(1, &plan, &batches[4..7]));
+    assert!(world.give_up_hole());
+    let expected = outcomes(&written(script), script, &[]);
+    assert_eq!(outcomes(&replayed(world), script, &[]), expected);
+}
+
+#[test]
 fn transaction_that_starts_during_the_scan_does_not_absorb_a_committed_one() {
     let mut world = with_hole("a A+", &[1], false);
     let scan = world.log.begin_crossing_scan();
