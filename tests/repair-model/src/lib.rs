@@ -36,6 +36,7 @@ mod controller;
 mod log;
 mod model;
 mod nodes;
+mod operator;
 mod partners;
 mod progress;
 mod recovery;

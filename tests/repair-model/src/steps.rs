@@ -7,7 +7,7 @@ use crate::bounds::{Absences, Bounds};
 use crate::cluster::{Cluster, Replica};
 use crate::controller::{Decisions, Event, Metadata};
 use crate::nodes::{NODES, Node, Nodes};
-use crate::{candidate, partners, recovery, repair, replication, safety};
+use crate::{candidate, operator, partners, recovery, repair, replication, safety};
 
 pub struct Steps {
     pub bounds: Bounds,
@@ -34,7 +34,7 @@ impl Steps {
             actions.extend(self.succession(cluster, responding.without(node)));
         }
         if self.bounds.has_operator {
-            repair::requests(cluster, responding, self.min_isr(cluster), actions);
+            operator::requests(cluster, responding, self.min_isr(cluster), actions);
         }
     }
 
@@ -96,7 +96,7 @@ impl Steps {
                 }
             }
             if is_candidate && self.bounds.has_operator {
-                repair::requests(cluster, Nodes::default(), min_isr, actions);
+                operator::requests(cluster, Nodes::default(), min_isr, actions);
             }
         }
     }
@@ -225,7 +225,7 @@ impl Steps {
                 repair::search(cluster, node, peers);
             }
             Action::GiveUp(node, peers) => repair::search_while_accepted(cluster, node, peers),
-            Action::AcceptLoss(node) => repair::accept_loss(cluster, node, self.min_isr(cluster)),
+            Action::AcceptLoss(node) => operator::accept_loss(cluster, node, self.min_isr(cluster)),
             Action::Succeed(step, peers) => candidate::perform(cluster, decisions, step, peers),
             Action::Exclude(node, other) => partners::exclude(cluster, node, other),
             Action::Reassign(target) => {

@@ -83,12 +83,7 @@ impl QueryEvaluator<'_> {
         let source = source_for(partition, read);
         validate_reader(partition, replica, source, read.current_leader_epoch)?;
         require_complete(partition, replica, read)?;
-        // A repair only restores records that its replica has had.
-        if let Isolation::Replica(by) = read.isolation
-            && !is_repair(read)
-        {
-            require_partner(partition, by.node)?;
-        }
+        require_reading_partner(partition, read)?;
         let log = replica.log();
         let mut answer = self.empty_response(replica, read);
         if answer.preferred.is_some() {
@@ -442,6 +437,16 @@ fn source_for(partition: &Partition, read: &Read) -> Source {
         true => Source::Nearest(None),
         false => read.source,
     }
+}
+
+/// A repair needs no partner, because it only restores records that its replica has had.
+fn require_reading_partner(partition: &Partition, read: &Read) -> Result<(), QueryBlocker> {
+    if let Isolation::Replica(by) = read.isolation
+        && !is_repair(read)
+    {
+        require_partner(partition, by.node)?;
+    }
+    Ok(())
 }
 
 /// Rejects a consumer while the log waits for a comparison with the manifest or other replicas. It

@@ -336,6 +336,7 @@ fn leader_that_has_deleted_its_own_records_takes_none_of_an_earlier_epoch() {
     world.produce(1, 0, 1, "new");
     world.run();
     world.query(1, 0, delete(3));
+    world.run();
     let beyond_its_write = Read {
         from: Offset(9),
         ..longer_log()

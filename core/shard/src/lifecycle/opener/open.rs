@@ -3,7 +3,7 @@
 
 use ottla_log::files::StrayKind;
 use ottla_log::{Log, Place, Start};
-use ottla_machine::{Emit, Fault, Level, Now, Spend, sometimes};
+use ottla_machine::{Emit, Fault, Level, Name, Now, Spend, sometimes};
 use ottla_replica::Replica;
 
 use super::{OpenFailure, Opener};
@@ -13,6 +13,14 @@ use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::directory::{CheckOutcome, DirectoryCheck};
 use crate::partition::stray::StrayName;
 use crate::partition::{Partition, PartitionStage, Partitions};
+
+fn was_set_aside(name: &Name, stray: &StrayName) -> OpenFailure {
+    let stray = &stray.name;
+    OpenFailure::Unusable(format!(
+        "{name} was renamed to {stray} while the metadata did not assign it to this node. Stop \
+         the node, and rename it back, or remove it to start empty"
+    ))
+}
 
 impl Opener {
     /// Starts opening the next queued replica. Fails with its slot.
@@ -76,12 +84,7 @@ impl Opener {
         } else if partition.is_elsewhere(dirs) || partition.may_be_on_failed_dir(dirs) {
             return Err((slot, OpenFailure::Elsewhere));
         } else if let Some(stray) = self.hidden_records(partition, dirs) {
-            let why = format!(
-                "{name} was renamed to {} while the metadata did not assign it to this node. Stop \
-                 the node, and rename it back, or remove it to start empty",
-                stray.name
-            );
-            return Err((slot, OpenFailure::Unusable(why)));
+            return Err((slot, was_set_aside(&name, stray)));
         } else {
             self.open_log(now, slot, Start::Absent, partitions, dirs, fx);
         }

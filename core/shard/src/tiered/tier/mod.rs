@@ -513,20 +513,22 @@ impl Tier {
         Ok(Bytes::new())
     }
 
+    fn restore_producers(&mut self, at: Offset, producers: &[u8], v: &mut Visit<'_>) {
+        sometimes!(
+            v.fx,
+            "a replica restored the producers of a hole from the store"
+        );
+        v.log_mut().restore_producers(at, producers);
+        v.actions.push(TierAction::Retain);
+        v.hasten_retention();
+        self.on_progress();
+    }
+
     fn on_producers(&mut self, producers: Bytes, purpose: Purpose, v: &mut Visit<'_>) {
         let manifest = self.manifest.as_ref().expect("the manifest was read");
         let end = match purpose {
             Purpose::Upload(target) => return self.start_upload(target, producers, v),
-            Purpose::Restore(at) => {
-                sometimes!(
-                    v.fx,
-                    "a replica restored the producers of a hole from the store"
-                );
-                v.log_mut().restore_producers(at, &producers);
-                v.actions.push(TierAction::Retain);
-                v.hasten_retention();
-                return self.on_progress();
-            }
+            Purpose::Restore(at) => return self.restore_producers(at, &producers, v),
             Purpose::Restart(end) => end,
         };
         let log = v.log();
