@@ -229,6 +229,9 @@ fn stated_commit_survives_if_another_replica_supplies_a_later_abort() {
     let plan = world.plan_loss().expect("all corruption is known");
     assert!(!world.fill_hole(0, &plan, &[]));
     assert!(world.fill_hole(1, &plan, &batches[4..7]));
+    // The statement was about other holes, so the command repeats it.
+    assert!(!world.give_up_hole());
+    world.log.state_outcome(Offset(0), COMMIT);
     assert!(world.give_up_hole());
     let expected = outcomes(&written(script), script, &[]);
     assert_eq!(outcomes(&replayed(world), script, &[]), expected);

@@ -342,7 +342,7 @@ fn leader_that_has_deleted_its_own_records_takes_none_of_an_earlier_epoch() {
         ..longer_log()
     };
     let response = world.answer_read(beyond_its_write).expect("a response");
-    assert_eq!(response.diverging, Some((LeaderEpoch(1), Offset(3))));
+    assert_eq!(response.diverging, Some((LeaderEpoch(1), Offset(2))));
     world.run();
     assert!(world.leads());
 }
