@@ -137,8 +137,15 @@ impl Checkpointer {
         for _ in 0..slice {
             let slot = (partitions.take_changed_offsets()).expect("only this loop takes changes");
             fx.spend(Spend::Partitions, 1);
-            if let Some(partition) = partitions.get_mut(slot) {
-                partition.record_offsets(dirs, fx);
+            let Some(partition) = partitions.get_mut(slot) else {
+                continue;
+            };
+            let deadline = |it: &Partition| it.open_log().and_then(|log| log.deadline());
+            let before = deadline(partition);
+            partition.record_offsets(dirs, fx);
+            // A save that is still in progress may have stored the inventory that a roll waits for.
+            if deadline(partition) != before {
+                partitions.mark_dirty(slot);
             }
         }
         self.uncollected = Some(uncollected - slice).filter(|it| *it > 0);
