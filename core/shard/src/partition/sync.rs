@@ -288,8 +288,12 @@ impl Partition {
     /// Requests a sync of a file that the log has rolled from. No waiter would request it, and the
     /// log keeps the file open until it is durable.
     fn want_rolled_file(&mut self, fx: &mut ShardEffects) {
-        let written = self.replica().map(|replica| replica.log().written());
-        let left = self.unflushed.end().filter(|end| Some(*end) < written);
+        let Some(log) = self.replica().map(|replica| replica.log()) else {
+            return;
+        };
+        // The new segment may stay empty, and the cleaner waits for the sealed one's sync.
+        let is_left = |end: &Offset| *end < log.written() || log.segment_base(*end) == Some(*end);
+        let left = self.unflushed.end().filter(is_left);
         sometimes!(fx, "a file was left unsynced by a roll", if left.is_some());
         if let Some(end) = left {
             self.unflushed.want(end);
