@@ -408,7 +408,7 @@ def test_start_after_a_long_gap_holds_back_deletions(own: Any, tmp_path: Path) -
     # Once this topic is empty, retention has run.
     cli("topic", "create", "brief", "--partitions", 1, "-c", "retention.ms=1")
     produce_old(node, "brief", 1, 0)
-    wait_until(lambda: not cli("consume", "brief", "--from", "start", "--until", "end", "--json"), "retention")
+    wait_until(lambda: not (node.data / "brief-0" / f"{0:020}.log").exists(), "retention")
     assert len(cli("consume", "restored", "--from", "start", "--until", "end", "--json").splitlines()) == 10
 
 
