@@ -426,7 +426,7 @@ def test_future_timestamp_is_found_where_it_blocks_retention(own: Any, tmp_path:
     wait_until(lambda: not (node.data / "blocked-0" / f"{0:020}.log").exists(), "the deletion of the segment", seconds=60)
     produce_old(node, "blocked", 1, 0)
     cli("topic", "alter", "blocked", "-c", "retention.ms=1", "--yes")
-    wait_until(lambda: not cli("consume", "blocked", "--from", "start", "--until", "end", "--json"), "retention", seconds=60)
+    wait_until(lambda: not (node.data / "blocked-0" / f"{2:020}.log").exists(), "retention", seconds=60)
     cli("topic", "alter", "unlimited", "-c", "cleanup.policy=compact", "--yes")
     advice = find(cli, "future-timestamp", "unlimited-0")["advice"]
     assert "max.compaction.lag.ms" in advice and "trim" not in advice
