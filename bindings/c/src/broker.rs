@@ -1,7 +1,7 @@
 //! Creates, stops, restarts, resets and frees a broker.
 
 use std::ffi::{CString, c_char};
-use std::mem::MaybeUninit;
+use std::mem::{MaybeUninit, offset_of};
 use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -107,6 +107,7 @@ pub struct OttlaOptions {
 // SAFETY: it is repr(C), starts with its size, and holds only integers and nullable pointers.
 unsafe impl Growing for OttlaOptions {
     const NAME: &'static str = "OttlaOptions";
+    const EARLIER_SIZES: &[usize] = &[offset_of!(OttlaOptions, users)];
 }
 
 /// Runs an operation on a broker, which may be NULL.

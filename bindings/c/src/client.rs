@@ -1,7 +1,7 @@
 //! What all clients have in common: options, the runtime and JSON results.
 
 use std::ffi::{c_char, c_void};
-use std::mem::MaybeUninit;
+use std::mem::{MaybeUninit, offset_of};
 
 use ottla::client::{Builder, Error, ErrorKind, Runtime, Status};
 
@@ -45,6 +45,7 @@ pub struct OttlaClientOptions {
 // SAFETY: it is repr(C), starts with its size, and holds only integers and nullable pointers.
 unsafe impl Growing for OttlaClientOptions {
     const NAME: &'static str = "OttlaClientOptions";
+    const EARLIER_SIZES: &[usize] = &[offset_of!(OttlaClientOptions, token_provider)];
 }
 
 /// Applies the options to a new builder, and returns it with the flags.

@@ -140,8 +140,7 @@ pub unsafe fn borrowed<'a>(
     Ok((!first.is_null()).then_some(bytes))
 }
 
-/// A struct that C callers fill. It starts with its size, which reveals a program that
-/// was compiled with the header of another version.
+/// A struct that C callers fill. It starts with its size, so that later versions can append fields.
 ///
 /// # Safety
 ///
@@ -149,9 +148,12 @@ pub unsafe fn borrowed<'a>(
 pub unsafe trait Growing: Copy {
     /// Its name in C.
     const NAME: &'static str;
+    /// Its sizes in earlier releases.
+    const EARLIER_SIZES: &[usize] = &[];
 }
 
-/// Copies the caller's struct. NULL reads as all zeros.
+/// Copies the caller's struct. NULL reads as all zeros. The fields that a caller from an
+/// earlier release lacks are zero too.
 ///
 /// # Safety
 ///
@@ -168,12 +170,16 @@ pub unsafe fn filled<T: Growing>(from: *const T) -> Result<T, OttlaError> {
     }
     // SAFETY: the pointer is aligned, and the struct starts with its size.
     let size = unsafe { from.cast::<usize>().read() };
-    if size != known {
+    if size != known && !T::EARLIER_SIZES.contains(&size) {
         let why = format!(
             "{name}.size is {size}: set it to sizeof({name}), which is {known} in this version"
         );
         return Err(OttlaError::invalid(why));
     }
-    // SAFETY: the pointer is aligned and valid for this size, and any bytes are a valid value.
-    Ok(unsafe { from.read() })
+    let mut value = MaybeUninit::<T>::zeroed();
+    // SAFETY: the pointer is valid for this size, which fits, and any bytes are a valid value.
+    unsafe {
+        ptr::copy_nonoverlapping(from.cast::<u8>(), value.as_mut_ptr().cast(), size);
+        Ok(value.assume_init())
+    }
 }
