@@ -1,13 +1,13 @@
 """c.md, an index of the C and C++ headers. Their comments document each declaration, so the page does not repeat them."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import tree_sitter_cpp
 from tree_sitter import Node
 
-from .markdown import Item, blocks, code, section
+from .markdown import Item, blocks, names, section
 from .syntax import comment, parse, text
 
 INTRODUCTION = """# C and C++ reference
@@ -65,11 +65,6 @@ def with_functions(types: list[Item], functions: list[Item]) -> list[Item]:
         owner = "OttlaBroker" if is_broker else prefixes.get(prefix) or (argument and argument[1])
         (owned[owner] if owner else others).append(function)
     return others + [it._replace(members=tuple(owned[it.name])) for it in sorted(types)]
-
-
-def names(items: Iterable[Item]) -> str:
-    """Overloads appear once."""
-    return ", ".join(dict.fromkeys(code(it.name) for it in items))
 
 
 def index(title: str, opening: str, items: list[Item]) -> str:

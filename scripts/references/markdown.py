@@ -2,6 +2,7 @@
 
 import re
 import textwrap
+from collections.abc import Iterable
 from typing import NamedTuple
 
 
@@ -38,6 +39,11 @@ def blocks(doc: str) -> list[str]:
             text, *entries = re.split(r"(?m)^- ", block)
             found.append("\n".join(filter(None, [prose(text), *(f"- {prose(entry)}" for entry in entries)])))
     return found
+
+
+def names(items: Iterable[Item]) -> str:
+    """Overloads appear once."""
+    return ", ".join(dict.fromkeys(code(it.name) for it in items))
 
 
 def entry(item: Item) -> str:

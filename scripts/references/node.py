@@ -1,11 +1,13 @@
 """node.md, from the package's type declarations."""
 
+import re
 from pathlib import Path
 
 import tree_sitter_typescript
 from tree_sitter import Node
 
-from .markdown import Item, section
+from .cli import chaos_flags
+from .markdown import Item, names, section
 from .syntax import comment, parse, text
 
 INTRODUCTION = """# Node reference
@@ -24,7 +26,36 @@ def exported(statement: Node, declaration: Node) -> Item:
     if body is None:
         return Item(name, text(declaration), comment(statement))
     members = [it for it in body.named_children if it.type != "comment" and not text(it).startswith("private ")]
-    return Item(name, text(declaration, body), comment(statement), tuple(Item("", text(it), comment(it)) for it in members))
+    signature = text(declaration, body)
+    # The heading has the name.
+    return Item(name, "" if signature == f"interface {name}" else signature, comment(statement),
+                tuple(Item(text(it.child_by_field_name("name")), text(it), comment(it)) for it in members))
+
+
+def without_shared_arguments(item: Item) -> Item:
+    """States once the arguments that all operations of `Admin` share."""
+    def shorten(member: Item) -> Item:
+        signature = re.sub(r",\s*options\?: SignalOptions,?\s*\)", ")", member.signature)
+        return member._replace(signature=re.sub(r"request\?: Record<string, never>", "", signature))
+
+    note = "Each operation also takes `options?: SignalOptions` as its second argument. If the operation has no request, pass `{}` first."
+    return item._replace(doc=f"{item.doc}\n\n{note}", members=tuple(map(shorten, item.members)))
+
+
+def without_flags(options: Item, flags: set[str]) -> Item:
+    """Only names the options that the command reference describes."""
+    same = [it for it in options.members if re.sub("[A-Z]", r"_\g<0>", it.name).lower() in flags]
+    note = (f"These options are [the command's flags](cli.md#ottla-chaos): {names(same)}. "
+            "A duration is a number of milliseconds, and several values are an array.")
+    return options._replace(doc=f"{options.doc}\n\n{note}", members=tuple(it for it in options.members if it not in same))
+
+
+def reduced(item: Item, root: Path) -> Item:
+    if item.name == "Admin":
+        return without_shared_arguments(item)
+    if item.name == "ChaosOptions":
+        return without_flags(item, chaos_flags(root))
+    return item
 
 
 def page(root: Path) -> str:
@@ -34,5 +65,5 @@ def page(root: Path) -> str:
     for file in (*TITLES, *sorted(others)):
         statements = parse(tree_sitter_typescript.language_typescript(), package / f"{file}.d.ts").named_children
         items = [exported(it, declaration) for it in statements if (declaration := it.child_by_field_name("declaration"))]
-        result += section(TITLES.get(file, file), items)
+        result += section(TITLES.get(file, file), [reduced(it, root) for it in items])
     return result

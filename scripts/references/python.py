@@ -5,6 +5,7 @@ from pathlib import Path
 
 import griffe
 
+from .cli import chaos_flags
 from .markdown import Item, section
 
 INTRODUCTION = """# Python reference
@@ -13,8 +14,9 @@ The public classes and functions of the package `ottla`. The guides are [Python 
 [Testing](../testing.md) and [Serializers](../serializers.md).
 
 """
-SHARED = "Kafka"
-"""The base class of `Broker` and `Cluster`, whose methods are listed once."""
+BASES = ("Kafka", "KafkaError", "ChaosError")
+"""The base classes whose members are listed once."""
+JSON_CALL = "(**fields)"
 Definition = griffe.Object | griffe.Alias
 
 
@@ -43,7 +45,7 @@ def member(name: str, definition: Definition, package: griffe.Module, is_method:
     # `Admin` makes its methods from the functions in `_operations`.
     if operation := re.fullmatch(r"_method\(_operations\.(\w+)(\(.*\))?\)", str(target.value)):
         if operation[2]:
-            return Item(name, f"{name}(**fields)", "Takes and returns plain JSON values.")
+            return Item(name, name + JSON_CALL, "")
         function = package[f"_operations.{operation[1]}"]
         return Item(name, re.sub(r"Running\[(.*)\]$", r"\1", call(name, function, True)).removesuffix(" -> None"), doc(function))
     annotation = f": {target.annotation}" if target.annotation else ""
@@ -54,46 +56,57 @@ def member(name: str, definition: Definition, package: griffe.Module, is_method:
 def class_item(name: str, cls: griffe.Class, package: griffe.Module) -> Item:
     members: dict[str, Item] = {}
     signature = ""
-    is_shared = SHARED in [it.name for it in cls.mro()]
-    for base in (cls, *(it for it in cls.mro() if it.name != SHARED)):
+    documented = [it for it in cls.mro() if it.name in BASES]
+    for base in (cls, *cls.mro()):
         for key, definition in base.members.items():
             if key == "__init__" and isinstance(definition, griffe.Function) and not signature:
                 # The user constructs only the classes whose arguments are public.
                 signature = "" if re.search(r"_ottla\.|: Base", definition.signature()) else call(name, definition, True)
-            elif not key.startswith("_") and key not in members:
+            elif not key.startswith("_") and key not in members and base not in documented:
                 members[key] = member(key, definition, package, True)
     if all(not it.doc for it in members.values()) and "NamedTuple" in map(str, cls.bases):
         return Item(name, f"{name}({', '.join(it.signature for it in members.values())})", doc(cls))
-    inherited = f"\n\nIt also has the methods of [{SHARED}](#{SHARED.lower()})." if is_shared else ""
-    return Item(name, signature or ("" if members else f"class {name}"), doc(cls) + inherited, tuple(members.values()))
+    listed = [it for it in members.values() if it.signature != it.name + JSON_CALL]
+    if json_calls := [it.name for it in members.values() if it not in listed]:
+        listed.append(Item(JSON_CALL, ", ".join(json_calls), "These methods take keywords with plain JSON values, and return plain JSON values."))
+    inherited = "".join(f"\n\nIt also has the members of [{it.name}](#{it.name.lower()})." for it in documented)
+    return Item(name, signature or ("" if members else f"class {name}"), doc(cls) + inherited, tuple(listed))
 
 
-def differences(asynchronous: Item, blocking: Item) -> Item:
-    """Reduces a class of `ottla.aio` to what the blocking class does not already document."""
+def without_flags(chaos: Item, flags: set[str]) -> Item:
+    """Leaves out the parameters that the command reference describes."""
+    kept = re.sub(rf"(?m)^- `({'|'.join(sorted(flags))})`:.*\n(?: .*\n)*", "", chaos.doc)
+    return chaos._replace(doc=kept + "\n\nThe other parameters are [the command's flags](cli.md#ottla-chaos).")
+
+
+def differences(name: str, asynchronous: Item, blocking: Item) -> Item:
+    """Reduces a class for asyncio to what the blocking class does not already document."""
     known = {it.name: it for it in blocking.members}
     same = [it for it in asynchronous.members if it.name in known and it.signature.removeprefix("async ") == known[it.name].signature]
     awaited = ", ".join(f"`{it.name}`" for it in same if it.signature.startswith("async "))
     own = tuple(it for it in asynchronous.members if it not in same)
     note = f"\n\nThese methods are coroutines with the same arguments: {awaited}." if awaited else ""
-    return Item(f"aio.{asynchronous.name}", "" if own else f"aio.{asynchronous.name}", asynchronous.doc + note, own)
+    return Item(name, "" if own else name, asynchronous.doc + note, own)
 
 
 def page(root: Path) -> str:
     package = griffe.load("ottla", search_paths=[root / "python"], allow_inspection=False)
     assert isinstance(package, griffe.Module)
 
-    def items(module: griffe.Module, names: list[str]) -> list[Item]:
-        return [member(name, module[name], package, False) for name in names]
+    def items(module: griffe.Module, exported: list[str]) -> list[Item]:
+        return [member(name, module[name], package, False) for name in exported]
 
     def defined_in(module: griffe.Module) -> list[str]:
         return [name for name, it in module.members.items() if not it.is_alias and not name.startswith("_")]
 
     exports = [str(name) for name in package.exports or ()]
     main = {it.name: it for it in items(package, exports)}
+    main["chaos"] = without_flags(main["chaos"], chaos_flags(root))
     aio = package["aio"]
     result = INTRODUCTION + section("ottla", list(main.values()))
-    result += section("ottla.aio", [differences(it, main[it.name]) for it in items(aio, aio.exports)], doc(aio))
-    result += section("ottla.kafka", items(package["kafka"], [SHARED, "AsyncWaits"]))
+    result += section("ottla.aio", [differences(f"aio.{it.name}", it, main[it.name]) for it in items(aio, aio.exports)], doc(aio))
+    kafka, waits = items(package["kafka"], ["Kafka", "AsyncWaits"])
+    result += section("ottla.kafka", [kafka, differences(waits.name, waits, kafka)])
     for module in (package["values"], package["admin_values"]):
         result += section(module.path, items(module, [name for name in defined_in(module) if name not in exports]), doc(module))
     return result

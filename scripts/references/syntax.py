@@ -28,9 +28,11 @@ def text(node: Node | None, before: Node | None = None) -> str:
 
 
 def comment(node: Node) -> str:
-    """The comments directly above a node, without their markers."""
+    """The comments directly above a node, without their markers and without directives for the linter."""
     lines: list[str] = []
     while (above := node.prev_named_sibling) and above.type == "comment" and above.end_point.row + 1 >= node.start_point.row:
-        lines[:0] = (above.text or b"").decode().splitlines()
+        source = (above.text or b"").decode()
+        if not source.startswith("// biome-ignore"):
+            lines[:0] = source.splitlines()
         node = above
     return "\n".join(re.sub(r"^\s*(//|/\*\*|\*(?!/)) ?|\s*\*/$", "", line) for line in lines).strip()
