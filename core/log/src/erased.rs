@@ -80,6 +80,11 @@ impl Log {
         self.erased.offset
     }
 
+    /// Whether the log is empty, or has not reached the erased offset of its supplier.
+    pub fn is_copying(&self) -> bool {
+        self.assigned() <= self.local_start() || self.assigned() < self.erased.offset
+    }
+
     /// Tells a log that has just started to open that Kafka or an earlier release may have run since
     /// it was last open.
     pub fn distrust_erased_offset(&mut self) {
@@ -98,7 +103,7 @@ impl Log {
         let end = self.assigned();
         let is_empty = end <= self.local_start();
         let is_same = self.erased.supplier == Some(supplier);
-        let is_copying = is_empty || is_same || end < self.erased.offset;
+        let is_copying = is_same || self.is_copying();
         let erased = match supplier.erased_offset {
             Some(reported) => reported,
             None if self.config.compact && (is_copying || self.was_absent(now)) => high_watermark,

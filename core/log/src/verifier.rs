@@ -103,6 +103,8 @@ pub struct Expectations {
     pub current_epoch: Option<LeaderEpoch>,
     /// Whether `epochs` have a checksum. Two batches with a lower epoch then show a restored file.
     pub trusts_epochs: bool,
+    /// Whether the file was listed with another size. One such batch at its end then suffices.
+    pub has_other_size: bool,
 }
 
 impl Expectations {
@@ -120,6 +122,7 @@ impl Expectations {
             later_epochs: Vec::new(),
             current_epoch: None,
             trusts_epochs: false,
+            has_other_size: false,
         }
     }
 }
@@ -429,9 +432,7 @@ impl Verifier {
         };
         let epoch = header.partition_leader_epoch;
         let keeps_epoch = self.epochs.is_none() || self.previous_epoch == Some(epoch);
-        let is_outdated =
-            self.expects.trusts_epochs && (0..self.expected_epoch(&header).0).contains(&epoch);
-        let is_suspect = is_outdated || self.may_be_lowered(&header);
+        let is_suspect = self.is_outdated(&header) || self.may_be_lowered(&header);
         if has_right_crc && fits && is_expected && keeps_epoch && !is_suspect {
             return Verdict::Intact(batch);
         }
@@ -455,14 +456,30 @@ impl Verifier {
         if !fits || !is_expected && !self.can_follow_gap(&offsets, next, is_last) {
             return Verdict::CorruptBatch(MISPLACED, header);
         }
-        let has_same_epoch = |it: Header| it.partition_leader_epoch == epoch;
-        if is_outdated && !is_searching && next.is_some_and(has_same_epoch) {
+        if !is_searching && self.has_other_history(&header, next, is_last) {
             return Verdict::Corrupt(OTHER_HISTORY, left);
         }
         match self.epoch_defect(&header, next) {
             Some(why) => Verdict::CorruptBatch(why, header),
             None => Verdict::Intact(batch),
         }
+    }
+
+    fn is_outdated(&self, header: &Header) -> bool {
+        let earlier = || 0..self.expected_epoch(header).0;
+        self.expects.trusts_epochs && earlier().contains(&header.partition_leader_epoch)
+    }
+
+    /// Whether the batch predates a truncation. A flipped bit can lower its epoch too, but changes
+    /// neither the next batch nor the size of the file.
+    fn has_other_history(&self, header: &Header, next: Option<Header>, is_last: bool) -> bool {
+        let has_same_epoch =
+            |it: &Header| it.partition_leader_epoch == header.partition_leader_epoch;
+        let is_confirmed = match next {
+            Some(next) => has_same_epoch(&next) || self.is_outdated(&next),
+            None => is_last && self.expects.has_other_size,
+        };
+        is_confirmed && self.is_outdated(header)
     }
 
     fn epoch_defect(&self, header: &Header, next: Option<Header>) -> Option<&'static str> {

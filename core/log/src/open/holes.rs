@@ -21,6 +21,7 @@ use ottla_machine::{DiskOp, Emit, LeaderEpoch, Level, Offset, ProducerId, WallMs
 
 use crate::disk::file_names::{FileName, StrayKind, aside_name};
 use crate::disk::ops::PendingOp;
+use crate::indexes::Aborted;
 use crate::limits::REPAIR_BYTES;
 use crate::open::segment_scan::{Finding, ScanStep, SegmentScan, TrailingHoles};
 use crate::open::{Opening, OpeningStage};
@@ -266,6 +267,7 @@ impl Opening {
     }
 
     fn skip_hole(&mut self, offsets: Range<Offset>) {
+        let knows_producers = self.state_from <= offsets.start && !self.log.has_unreplayed_holes();
         if offsets.start.max(self.log_start()) < offsets.end {
             self.log.skip_hole(offsets.start, self.epochs_certain_to());
         } else if offsets.end <= self.log_start() {
@@ -277,8 +279,16 @@ impl Opening {
         let durable = offsets.start..offsets.end.min(self.was_durable_to());
         let indexed = self.indexed_aborts.iter();
         for aborted in indexed.filter(|it| durable.contains(&Offset(it.last))) {
-            self.log.aborted.add(*aborted);
-            (self.log.producers).end_without_marker(ProducerId(aborted.producer_id), aborted.last);
+            let producer = ProducerId(aborted.producer_id);
+            let mut first = aborted.first;
+            if knows_producers {
+                // While an earlier commit marker was in a hole, the entry has got that
+                // transaction's records too.
+                let open_since = self.log.producers.open_since(producer);
+                first = first.max(open_since.unwrap_or(offsets.start).0);
+            }
+            self.log.aborted.add(Aborted { first, ..*aborted });
+            (self.log.producers).end_without_marker(producer, aborted.last);
         }
     }
 
@@ -424,7 +434,7 @@ impl Opening {
         let restarts = self.end == Offset(0) && (Offset(0) < end || self.remote.is_some());
         self.log.doubts.durable_end = match self.marked_end {
             _ if has_lost_end => Some(known_end),
-            Some(marked) if restarts => Some(marked),
+            Some(marked) if restarts || self.keeps_marked_end => Some(marked),
             Some(marked) => Some(marked.min(known_end)),
             None => self.doubts_end.then_some(known_end),
         };

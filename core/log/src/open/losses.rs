@@ -75,6 +75,13 @@ impl Opening {
         }
     }
 
+    /// Whether the inventory lists a segment with another size than its file has.
+    pub(super) fn has_other_size(&self, base: i64) -> bool {
+        let segments = &self.inventory.segments;
+        let listed = segments.binary_search_by_key(&base, |it| it.base.0);
+        listed.is_ok_and(|it| ![0, self.len_of(base)].contains(&segments[it].bytes))
+    }
+
     /// A segment without a listed size is being compacted or truncated. Only a truncation may empty
     /// it, and the inventory then ends before the next segment.
     fn least_size(&self, listed: &ListedSegment) -> u64 {
@@ -156,6 +163,23 @@ impl Opening {
                 let segment = self.segment(base);
                 *segment = Segment::missing(Offset(base)..segment.end, segment.size);
             }
+        }
+    }
+
+    /// Makes the scan include a segment that may be from before a truncation: a leader epoch starts
+    /// in it, and it has changed.
+    pub(super) fn validate_restored_segments(&mut self) {
+        if self.peers.is_none() {
+            return;
+        }
+        let starts = self.inventory.epochs.iter().map(|(_, start)| start.0);
+        let mut bases =
+            starts.filter_map(|it| Some(*self.log.segments.range(..=it).next_back()?.0));
+        let is_restored = |base: &i64| {
+            *base < self.first && !self.is_missing(*base) && self.has_other_size(*base)
+        };
+        if let Some(base) = bases.find(is_restored) {
+            self.validate_from(base);
         }
     }
 

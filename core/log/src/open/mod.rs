@@ -118,6 +118,13 @@ impl Log {
         }
     }
 
+    /// Makes such a log keep its [`Log::unconfirmed_end`], although it is truncated completely.
+    pub fn keep_unconfirmed_end(&mut self) {
+        if let Some(opening) = &mut self.opening {
+            opening.keeps_marked_end = true;
+        }
+    }
+
     /// Makes such a log replace its `partition.metadata`, which is corrupt.
     pub fn replace_partition_metadata(&mut self) {
         if let Some(opening) = &mut self.opening {
@@ -190,6 +197,8 @@ pub(crate) struct Opening {
     boundary: Offset,
     /// The offset in the marker of an unconfirmed end.
     marked_end: Option<Offset>,
+    /// See [`Log::keep_unconfirmed_end`].
+    keeps_marked_end: bool,
     /// The loaded entries of the transaction indexes that the scan passes, in marker order.
     indexed_aborts: Vec<Aborted>,
     /// The offset in the marker of guessed leader epochs.
@@ -250,6 +259,7 @@ impl Opening {
             known_end: Offset(0),
             boundary: Offset(0),
             marked_end: None,
+            keeps_marked_end: false,
             indexed_aborts: Vec::new(),
             marked_guess: None,
             recent_batches: [None; 3],

@@ -64,6 +64,7 @@ impl Opening {
             }
         }
         self.record_lost_segments();
+        self.validate_restored_segments();
         for (base, segment) in &mut self.log.segments {
             // A missing segment was stored before the next one.
             if let Some((_, modified)) = self.modified.range(*base..).next() {

@@ -278,23 +278,37 @@ fn restored_batches_below_the_listed_epochs_keep_their_own() {
 
 #[test]
 fn restored_batches_that_a_later_leader_has_replaced_are_truncated() {
-    for has_rolled in [false, true] {
+    for (epochs, rolls_after) in [
+        (&[3, 3, 3, 3, 3][..], None),
+        (&[3, 3, 3, 3, 3], Some(2)),
+        (&[3, 3, 3, 3, 3], Some(1)),
+        (&[3, 3], None),
+        (&[2, 3], None),
+        (&[2, 3, 4], None),
+    ] {
         let mut world = World::new(LogConfig::default());
-        for offset in 0..5 {
-            world.append(plain(1, 40, 999_000), 3).expect("appended");
-            if has_rolled && offset == 2 {
+        for (offset, epoch) in epochs.iter().enumerate() {
+            world
+                .append(plain(1, 40, 999_000), *epoch)
+                .expect("appended");
+            if rolls_after == Some(offset) {
                 world.log.request_roll();
             }
             world.run();
         }
-        let (disk, _, mut checkpoints) = crashed(world);
-        // Since this backup, the log was truncated at offset 1, and got a batch of epoch 5.
+        let (disk, batches, mut checkpoints) = crashed(world);
+        // Since this backup, the log was truncated at offset 1, and got two batches of epoch 5.
         let inventory = checkpoints.inventory.as_mut().expect("saved");
         inventory.truncate(Offset(1));
         inventory.epochs.push((LeaderEpoch(5), Offset(1)));
-        (inventory.end, checkpoints.recovery_point) = (Offset(2), Offset(2));
+        inventory.segments[0].bytes = batches[0].bytes.len() as u64 * 3 + 1;
+        (inventory.end, checkpoints.recovery_point) = (Offset(3), Offset(3));
         let world = checkpoints.open(disk, 2);
-        assert_eq!(world.log.assigned(), Offset(1), "{has_rolled}");
-        assert_eq!(world.log.unconfirmed_end(), Some(Offset(2)));
+        let found = (world.log.assigned(), world.log.unconfirmed_end());
+        assert_eq!(
+            found,
+            (Offset(1), Some(Offset(3))),
+            "{epochs:?} {rolls_after:?}"
+        );
     }
 }

@@ -216,6 +216,23 @@ fn index_entry_that_joins_two_transactions_is_no_evidence() {
 }
 
 #[test]
+fn replay_splits_an_index_entry_that_joins_two_transactions() {
+    for (script, lost) in [("a A+ . | a A-", &[4][..]), ("a A+ . | a A-", &[3, 4])] {
+        let (_, batches, _) = crashed(written(script));
+        let (mut disk, _, checkpoints) = crashed(with_hole(script, &[1], true));
+        for offset in lost {
+            batches[*offset].corrupt(&mut disk);
+        }
+        // The commit marker is intact again, as after its repair.
+        batches[1].corrupt(&mut disk);
+        let world = checkpoints.open(disk, 2);
+        assert_eq!(world.holes(), [(lost[0] as i64, 5)]);
+        let expected = outcomes(&written(script), script, lost);
+        assert_eq!(outcomes(&world, script, lost), expected);
+    }
+}
+
+#[test]
 fn hole_of_one_data_batch_needs_no_outcome() {
     assert!(with_hole("a . A-", &[1], true).give_up_hole());
 }
