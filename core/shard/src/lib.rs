@@ -419,7 +419,7 @@ impl Shard {
                 self.reopen_truncated();
             }
             OpKind::Close => {}
-            OpKind::SetAside => lifecycle::opener::report_set_aside(result.err(), fx),
+            OpKind::SetAside => self.on_duplicate_renamed(now, op.seq, result.err(), fx),
             OpKind::Relocation => {
                 let running = self.is_running();
                 let action = self.relocator().on_done(now, result, running, fx);

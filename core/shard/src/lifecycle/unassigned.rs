@@ -214,7 +214,7 @@ impl UnassignedScan<'_> {
 }
 
 /// The topic and the index of a partition's directory, or `None` for the copy of a move.
-fn key_of(name: &Name) -> Option<CheckpointKey> {
+pub(crate) fn key_of(name: &Name) -> Option<CheckpointKey> {
     match DirectoryName::of(name.as_str()) {
         DirectoryName::Partition(topic, index) => Some((topic.to_owned(), index as i32)),
         _ => None,

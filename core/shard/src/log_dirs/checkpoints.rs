@@ -221,6 +221,11 @@ impl Checkpoints {
         self.inventory.replaces_lost()
     }
 
+    /// The id of the topic whose partition the inventory lists under this name.
+    pub fn listed_topic(&self, key: &CheckpointKey) -> Option<[u8; 16]> {
+        self.inventory.entry(key).map(|it| it.topic_id)
+    }
+
     /// Whether the inventory has an entry of an earlier topic with a replica's name.
     pub fn lists_other_topic(&self, key: &CheckpointKey, id: PartitionId) -> bool {
         self.inventory.entry(key).is_some() && self.entry(key, id).is_none()

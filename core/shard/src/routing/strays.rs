@@ -6,7 +6,7 @@ use ottla_machine::{DiskOp, DiskOutput, Emit, Fault, Level, Name, Now};
 use ottla_metadata::Image;
 
 use crate::integrity::repair::StrayRemover;
-use crate::lifecycle::unassigned::{ScanAction, UnassignedScan};
+use crate::lifecycle::unassigned::{ScanAction, UnassignedScan, key_of};
 use crate::maintenance::relocation::Relocations;
 use crate::partition::stray::StrayName;
 use crate::state::operations::OpKind;
@@ -70,7 +70,7 @@ impl Shard {
     }
 
     /// Renames a second directory of a partition. Nothing shows which one is newer, so it stays as
-    /// long as the topic.
+    /// long as its topic, which may be an earlier one with the same name.
     pub(super) fn set_duplicate_aside(
         &mut self,
         now: Now,
@@ -79,7 +79,8 @@ impl Shard {
         id: PartitionId,
         fx: &mut ShardEffects,
     ) {
-        let digits = StrayKind::OnlyCopy.id(id.topic_id.0, now.wall);
+        let listed = key_of(name).and_then(|key| self.dirs[dir].checkpoints.listed_topic(&key));
+        let digits = StrayKind::OnlyCopy.id(listed.unwrap_or(id.topic_id.0), now.wall);
         let stray = aside_name(name, &digits, "stray");
         let text = format!(
             "{name} exists in more than one log directory: renaming the one in {} to {stray}, \
@@ -88,8 +89,28 @@ impl Shard {
         );
         fx.note(Level::Warn, text);
         let [from, to] = [name, &stray].map(|it| (self.dirs[dir].dir, it.clone()));
-        (self.operations).disk(OpKind::SetAside, DiskOp::Rename { from, to }, fx);
-        self.add_stray(now, dir, stray, fx);
+        let number = (self.operations).disk(OpKind::SetAside, DiskOp::Rename { from, to }, fx);
+        self.strays.renaming.insert(number, (dir, stray));
+    }
+
+    /// Handles the end of that rename. After a fault, the next startup tries again.
+    pub(crate) fn on_duplicate_renamed(
+        &mut self,
+        now: Now,
+        number: u64,
+        fault: Option<Fault>,
+        fx: &mut ShardEffects,
+    ) {
+        let renamed = self.strays.renaming.remove(&number);
+        let (dir, stray) = renamed.expect("the rename is in flight");
+        if let Some(fault) = fault {
+            let text = format!(
+                "cannot rename a duplicate partition directory, which stays unused: {fault}"
+            );
+            fx.note(Level::Error, text);
+        } else if self.is_running() {
+            self.add_stray(now, dir, stray, fx);
+        }
     }
 
     pub(super) fn add_stray(&mut self, now: Now, dir: usize, name: Name, fx: &mut ShardEffects) {

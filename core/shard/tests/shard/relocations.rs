@@ -11,6 +11,7 @@ use ottla_shard::{Answer, Query, ShardCommand};
 
 use crate::cluster::Cluster;
 use crate::disk::ROOT;
+use crate::inventory::save_inventory;
 use crate::reopening::start_move;
 use crate::world::{SECOND, SECOND_PATH, Sent, Setting, World, batch};
 
@@ -328,6 +329,32 @@ fn duplicate_partition_directory_is_set_aside() {
         judge(&mut World::over(media, cluster, setting(seed)).up(), &sent);
     }
     assert!(met > 20, "{met} moves were interrupted");
+}
+
+#[test]
+fn duplicate_directory_of_a_deleted_topic_is_removed() {
+    for seed in 1..10 {
+        let mut world = World::over(Media::new(1 << 30), cluster(), setting(seed)).up();
+        if place(&mut world).0 == ROOT {
+            move_to_the_other_directory(&mut world);
+        }
+        world.produce(1, 0, -1, "old");
+        save_inventory(&mut world);
+        // The topic is recreated while the second log directory is away.
+        let (media, mut cluster) = world.killed();
+        cluster.delete("t", 1);
+        cluster.topic("t", 2, 1);
+        let mut world = World::over(media, cluster, Setting::seed(seed)).up();
+        world.produce(2, 0, -1, "new");
+        save_inventory(&mut world);
+        let (media, cluster) = world.killed();
+        assert!(media.status("t-0").is_ok() && media.status("second/t-0").is_ok());
+        let mut world = World::over(media, cluster, setting(seed)).up();
+        world.pass(2_000);
+        let names = world.disk.names("second");
+        assert!(!names.iter().any(|it| it.starts_with("t-0")), "{names:?}");
+        assert_eq!(world.all(2, 0), [(0, "new".to_owned())]);
+    }
 }
 
 #[test]

@@ -5,6 +5,8 @@
 //!   starts that again. It does not apply to the records of a partition's only replica.
 //! - It has truncated records, and its partition has [`limits::TRUNCATED_STRAYS`] later ones.
 
+use std::collections::BTreeMap;
+
 use ottla_log::files::StrayKind;
 use ottla_machine::{Emit, Level, Name, Now, Time, sometimes};
 use ottla_metadata::Image;
@@ -26,11 +28,16 @@ struct Stray {
 
 /// The `-stray` directories of all log directories.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Strays(Vec<Stray>);
+pub(crate) struct Strays {
+    all: Vec<Stray>,
+    /// The log directories and names of those that are being renamed, by the operation's number. A
+    /// removal could overtake the rename.
+    pub renaming: BTreeMap<u64, (usize, Name)>,
+}
 
 impl Strays {
     pub fn add(&mut self, dir: usize, name: StrayName) {
-        self.0.push(Stray {
+        self.all.push(Stray {
             dir,
             name,
             in_sync_since: None,
@@ -39,12 +46,15 @@ impl Strays {
 
     /// Each one's log directory and name.
     pub fn names(&self) -> impl Iterator<Item = (usize, &Name)> {
-        self.0.iter().map(|it| (it.dir, &it.name.name))
+        self.all.iter().map(|it| (it.dir, &it.name.name))
     }
 
     /// Checks them in this turn, because some may belong to a deleted topic.
     pub fn check_now(&self, now: Now, timers: &mut ShardTimers) {
-        timers.set(ShardTimer::Strays, (!self.0.is_empty()).then_some(now.mono));
+        timers.set(
+            ShardTimer::Strays,
+            (!self.all.is_empty()).then_some(now.mono),
+        );
     }
 }
 
@@ -80,9 +90,9 @@ impl StrayRemover<'_> {
         };
         let is_its = |it: &Stray| it.name.is(StrayKind::Truncated) && it.name.belongs_to(partition);
         // Startup lists them by name, and so in the order of their times.
-        let mut earlier = Vec::from_iter(self.state.0.extract_if(.., |it| is_its(it)));
+        let mut earlier = Vec::from_iter(self.state.all.extract_if(.., |it| is_its(it)));
         let excess = earlier.len().saturating_sub(limits::TRUNCATED_STRAYS - 1);
-        self.state.0.extend(earlier.drain(excess..));
+        self.state.all.extend(earlier.drain(excess..));
         for Stray { dir, name, .. } in earlier {
             self.remove(dir, name, "its replica has truncated its log again", fx);
         }
@@ -91,7 +101,7 @@ impl StrayRemover<'_> {
     /// Removes the directories that are due.
     pub fn on_timer(&mut self, now: Now, fx: &mut ShardEffects) {
         let retention_ms = limits::STRAY_RETENTION_MS.of(fx.switch()) as i64;
-        for mut stray in std::mem::take(&mut self.state.0) {
+        for mut stray in std::mem::take(&mut self.state.all) {
             let since = stray.in_sync_since.unwrap_or(now.mono);
             stray.in_sync_since = self.is_replaced(&stray.name).then_some(since);
             if stray.name.is_deleted(self.image) {
@@ -101,7 +111,7 @@ impl StrayRemover<'_> {
                 let why = "its replica has been in sync for a day";
                 self.remove(stray.dir, stray.name, why, fx);
             } else {
-                self.state.0.push(stray);
+                self.state.all.push(stray);
             }
         }
         self.schedule(now);
@@ -126,7 +136,7 @@ impl StrayRemover<'_> {
     }
 
     fn schedule(&mut self, now: Now) {
-        if !self.state.0.is_empty() && !self.timers.has(ShardTimer::Strays) {
+        if !self.state.all.is_empty() && !self.timers.has(ShardTimer::Strays) {
             let at = now.mono.after_ms(limits::STRAY_CHECK_MS);
             self.timers.set(ShardTimer::Strays, Some(at));
         }

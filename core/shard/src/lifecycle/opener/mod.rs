@@ -20,8 +20,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ottla_machine::{Emit, Fault, Level, Name, Names, Now, Switch, Time, sometimes};
 
-pub(crate) use names::report_set_aside;
-
 use crate::partition::stray::StrayName;
 use crate::partition::{Partition, PartitionStage, Partitions};
 use crate::state::timers::{ShardTimer, ShardTimers};

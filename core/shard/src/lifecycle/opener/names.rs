@@ -3,11 +3,10 @@
 
 use std::ops::Bound;
 
-use ottla_machine::{Emit, Fault, Level, Name, NodeId};
+use ottla_machine::{Name, NodeId};
 use ottla_metadata::Image;
 
 use super::Opener;
-use crate::ShardEffects;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::stray::StrayName;
 use crate::partition::{Partition, PartitionStage, Partitions};
@@ -235,14 +234,5 @@ impl Opener {
                 self.claim_name(successor, partitions, dirs);
             }
         }
-    }
-}
-
-/// Logs the failure to rename a duplicate directory. The next startup tries again.
-pub(crate) fn report_set_aside(fault: Option<Fault>, fx: &mut ShardEffects) {
-    if let Some(fault) = fault {
-        let text =
-            format!("cannot rename a duplicate partition directory, which stays unused: {fault}");
-        fx.note(Level::Error, text);
     }
 }
