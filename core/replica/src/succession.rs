@@ -18,6 +18,8 @@
 //! - It first appends the records with which other logs continue its own. That is safe even if
 //!   they were never committed.
 //! - It truncates only at a hole, and only if no record after the hole is known to be committed.
+//! - It skips no tombstone. If its source has removed one, it sets its log aside, with its end in
+//!   doubt, and copies the source's entire log.
 //! - It reuses no offset that may be committed and is known to have been durable: a lost end that
 //!   no replica has becomes a hole.
 //! - Without a witness, it keeps a hole with guessed epochs while another log reaches into it.
@@ -50,6 +52,8 @@ pub struct Candidate<'a> {
     pub guessed_holes: &'a [Range<Offset>],
     /// Whether it has tried to fill its holes from every replica that has shown a log.
     pub has_searched: bool,
+    /// The replica of its last [`Step::Recopy`], until it has reached that log's erased offset.
+    pub source: Option<NodeId>,
     /// The effective `min.insync.replicas`.
     pub min_isr: usize,
     /// The evidence that it may do without.
@@ -120,6 +124,8 @@ pub struct PeerLog {
 pub enum Supply {
     /// No fetch has failed.
     Possible,
+    /// It continues the candidate's log, but has removed tombstones or markers after its end.
+    Erased,
     /// It has a hole there.
     Hole,
     /// A fault of its disk hides records that may be intact: a read has failed, or only guessed
@@ -149,6 +155,8 @@ pub enum Step {
     Truncate(Offset),
     /// Empty the log and start it at this offset, because the source has deleted all that it has.
     Restart(Offset),
+    /// Set the log aside, and copy that of this replica, which starts at this offset.
+    Recopy(NodeId, Offset),
     /// Fetch from this replica at the log end offset.
     Fetch(NodeId),
     /// Turn the lost end into a hole, which ends the doubt.
@@ -288,7 +296,8 @@ impl Candidate<'_> {
     fn is_torn(&self, offset: Offset) -> bool {
         // A longer log that may supply this offset, or has diverged before it, has not lost it.
         let is_unaffected = |log: &PeerLog| {
-            let is_readable = matches!(log.supply, Supply::Possible | Supply::Diverged);
+            let is_readable =
+                !matches!(log.supply, Supply::Hole | Supply::Hidden | Supply::Blocked);
             offset == self.end && offset < log.end && is_readable
         };
         let logs = self.logs().filter(|(_, log)| !is_unaffected(log));
@@ -316,7 +325,7 @@ impl Candidate<'_> {
     fn complete(&self) -> Option<Step> {
         let longer = self.logs().filter(|(_, log)| self.end < log.end);
         let usable = longer.filter(|(peer, log)| match log.supply {
-            Supply::Possible => true,
+            Supply::Possible | Supply::Erased => true,
             Supply::Hole | Supply::Hidden | Supply::Blocked => self.needs(peer, log),
             Supply::Diverged => false,
         });
@@ -324,7 +333,9 @@ impl Candidate<'_> {
             let is_possible = log.supply == Supply::Possible;
             let is_committed = self.end < log.high_watermark;
             let trust = (is_committed, peer.is_eligible, log.epoch);
-            (trust, is_possible, log.end)
+            // After the records of another replica, the copy would have to start again.
+            let continues_copy = is_possible && self.source == Some(peer.node);
+            (continues_copy, trust, is_possible, log.end)
         })?;
         // A witness has the records of a blocked replica too, even if its high watermark lags.
         let can_supply =
@@ -336,6 +347,9 @@ impl Candidate<'_> {
         Some(match log.supply {
             Supply::Possible if self.end < log.start => Step::Restart(log.start),
             Supply::Possible => Step::Fetch(peer.node),
+            // Without the doubt, an interrupted copy could lead.
+            Supply::Erased if self.unconfirmed_end.is_none() => Step::Doubt,
+            Supply::Erased => Step::Recopy(peer.node, log.start),
             _ => Step::WaitForBlocked(peer.node),
         })
     }
@@ -427,6 +441,7 @@ mod tests {
             holes: &[],
             guessed_holes: &[],
             has_searched: true,
+            source: None,
             min_isr: 1,
             waiver: Waiver::None,
             peers,
@@ -572,6 +587,35 @@ mod tests {
             state: PeerState::Log(diverged),
         };
         assert_eq!(step(&[peers[0], peers[1], third]), Step::Fetch(B));
+    }
+
+    #[test]
+    fn candidate_copies_all_of_a_log_that_has_removed_a_tombstone() {
+        let mut compacted = log(9);
+        compacted.supply = Supply::Erased;
+        let mut peers = outdated(compacted, log(0));
+        assert_eq!(in_doubt(&peers).next_step(), Step::Recopy(A, Offset(0)));
+        let mut candidate = in_doubt(&peers);
+        candidate.unconfirmed_end = None;
+        assert_eq!(candidate.next_step(), Step::Doubt);
+        // An equally trusted log that still has the tombstone spares it that.
+        peers[1].state = PeerState::Log(log(7));
+        assert_eq!(in_doubt(&peers).next_step(), Step::Fetch(B));
+    }
+
+    #[test]
+    fn copy_stays_with_its_source_while_that_can_supply_it() {
+        let step = |supply| {
+            let mut source = log(9);
+            source.supply = supply;
+            let mut peers = outdated(source, log(7));
+            peers[1].is_eligible = true;
+            let mut candidate = in_doubt(&peers);
+            candidate.source = Some(A);
+            candidate.next_step()
+        };
+        assert_eq!(step(Supply::Possible), Step::Fetch(A));
+        assert_eq!(step(Supply::Hole), Step::Fetch(B));
     }
 
     #[test]

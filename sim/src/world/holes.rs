@@ -9,7 +9,6 @@ use std::ops::Range;
 use ottla_broker::ReplicaView;
 use ottla_log::{Log, OpenTransaction};
 use ottla_machine::{NodeId, Offset};
-use ottla_protocol::Uuid;
 use ottla_protocol::messages::accept_loss_request::{
     AcceptLossPartition, AcceptLossTopic, AcceptLossTransaction,
 };
@@ -21,7 +20,7 @@ use super::inquiries::frame;
 use super::{Phase, World};
 use crate::environment::agenda::FaultEnd;
 use crate::history::{Partition, Seen};
-use crate::readers::observer::{LogCursor, MetadataCommit};
+use crate::readers::observer::LogCursor;
 use crate::script::topology::index;
 use crate::script::{Nanos, SECOND};
 use crate::world::trace::Lane;
@@ -134,37 +133,6 @@ impl World {
             };
             self.send_as_operator(broker, 0, frame!(ElectLeaders, 2, request));
         }
-    }
-
-    /// Notes the partitions whose last eligible replicas have resigned because they are damaged, and
-    /// end before a tombstone that another replica has removed. They cannot complete their logs.
-    pub(super) fn check_missed_deletions(&mut self, commit: &MetadataCommit) {
-        let leaderless = self.observer.assignments();
-        let leaderless = leaderless.filter(|(.., it)| it.isr.is_empty() && it.elr.is_empty());
-        let has_reason = |partition: &Partition| {
-            let before = (commit.before).partition(Uuid(partition.topic), partition.index);
-            let eligible = before.iter().flat_map(|it| it.isr.iter().chain(&it.elr));
-            let mut eligible = eligible.peekable();
-            eligible.peek().is_some() && eligible.all(|id| self.misses_deletions(*id, *partition))
-        };
-        for partition in Vec::from_iter(leaderless.map(|it| it.0).filter(has_reason)) {
-            self.reached("the last eligible replica had missed a removed tombstone");
-            let truth = self.observer.partitions.entry(partition);
-            truth.and_modify(|it| it.was_exposed = true);
-        }
-    }
-
-    fn misses_deletions(&self, id: NodeId, partition: Partition) -> bool {
-        // Only a node's latest fault is recorded, and that may concern another partition.
-        if self.observer.losses[index(id)].is_none() {
-            return false;
-        }
-        let dir = &self.observer.partitions[&partition].log.dir;
-        let mut cursor = LogCursor::default();
-        cursor.read(self.view(id).media, dir, i64::MAX);
-        let nodes = self.script.topology.ids();
-        let mut logs = nodes.filter_map(|it| self.log_of(it, partition));
-        logs.any(|it| cursor.offset < it.erased_offset().0)
     }
 
     /// Ends the wait of an elected replica whose end is in doubt while another replica is away, if

@@ -304,7 +304,6 @@ impl World {
             }
             if let ClusterEvent::MetadataCommitted(commit) = event {
                 self.check_cleared_elr(commit);
-                self.check_missed_deletions(commit);
             }
         }
         for event in &events {

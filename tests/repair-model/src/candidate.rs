@@ -49,6 +49,7 @@ pub fn next_step(cluster: &Cluster, peers: Nodes, min_isr: usize) -> Step {
             holes: &holes,
             guessed_holes: &guessed_holes,
             has_searched,
+            source: stored.source(),
             min_isr,
             waiver,
             peers: &others,

@@ -2,7 +2,7 @@
 //! come. The shard and the exhaustive model (`tests/repair-model`) report events to [`Integrity`]
 //! and query it. They keep the log, the fetches and the timers.
 //!
-//! The state lasts as long as the process has the replica, and has five independent parts.
+//! The state lasts as long as the process has the replica, and has six independent parts.
 //!
 //! | part | state | event | next |
 //! |---|---|---|---|
@@ -23,6 +23,8 @@
 //! | | any | the log has no holes | None |
 //! | waiver | none | an operator accepts the loss while the trust is Waiting | granted |
 //! | | granted | a new leader epoch | none |
+//! | source | any | the step `Recopy` | that step's replica |
+//! | | any | a new leader epoch | none |
 //! | refusal | any | the follower keeps committed records that its leader lacks | Current |
 //! | | Current | a new leader epoch | Earlier |
 //! | | any | the follower accepts a response of its leader | none |
@@ -79,6 +81,8 @@ pub struct Integrity {
     holes: Holes,
     /// Whether an operator has ended the wait for silent replicas in this leader epoch.
     is_waived: bool,
+    /// The replica whose entire log the elected replica copies in this leader epoch.
+    source: Option<NodeId>,
     /// Set while the replica keeps committed records that a leader lacks.
     refusal: Option<Age>,
     files: Files,
@@ -99,6 +103,7 @@ impl Integrity {
     /// The partition's leader epoch has changed.
     pub fn on_new_epoch(&mut self) {
         self.is_waived = false;
+        self.source = None;
         let ages = [
             self.refusal.as_mut(),
             self.holes.failure_mut().map(|it| &mut it.age),
@@ -122,6 +127,9 @@ impl Integrity {
     /// The elected replica performs this step of its succession.
     pub fn on_step(&mut self, step: Step) {
         assert!(!self.may_lead(), "a confirmed replica has no succession");
+        if let Step::Recopy(node, _) = step {
+            self.source = Some(node);
+        }
         self.trust = match (self.trust, step) {
             (_, Step::Lead) => Trust::Confirmed,
             // A waiting replica keeps trying the others. Only a fetch that succeeds ends its wait.
@@ -305,6 +313,11 @@ impl Integrity {
         });
         let has_failed = (self.holes.failure()).is_some_and(|it| it.age == Age::Current);
         has_asked_all || waiver != Waiver::None && has_failed
+    }
+
+    /// The replica for whose log the elected replica has last set its own aside.
+    pub fn source(&self) -> Option<NodeId> {
+        self.source
     }
 
     /// The value of [`crate::succession::PeerLog::diverges_at`] for the replica on `node`.

@@ -43,7 +43,7 @@ mod role;
 mod schedule;
 mod slots_by_id;
 mod standby;
-mod store;
+pub(crate) mod store;
 pub(crate) mod stray;
 pub(crate) mod sync;
 mod table;

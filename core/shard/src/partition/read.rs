@@ -465,12 +465,12 @@ fn require_complete(
     }
 }
 
-/// Rejects a follower that would discard its log for this one, while it may have the only intact
+/// Rejects a replica that would discard its log for this one, while it may have the only intact
 /// records of a hole here.
 fn require_replaceable(replica: &Replica, read: &Read) -> Result<(), ErrorCode> {
     let log = replica.log();
-    let is_follower = matches!(read.isolation, Isolation::Replica(_)) && !is_repair(read);
-    let may_discard = is_follower && replica.leader().is_some() && read.from < log.erased_offset();
+    let is_copy = matches!(read.isolation, Isolation::Replica(_)) && !is_repair(read);
+    let may_discard = is_copy && read.from < log.erased_offset();
     match may_discard && log.holes().any(|it| it.start < it.end.min(read.from)) {
         true => Err(ErrorCode::KafkaStorageError),
         false => Ok(()),

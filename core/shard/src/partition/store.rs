@@ -7,12 +7,23 @@ use ottla_protocol::ErrorCode;
 
 use super::Partition;
 
+/// Where a log that does not lead continues, because its next records may be in the store only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Restart {
+    /// At the end of a segment near this offset, from which another replica has the records.
+    Near(Offset),
+    /// After the store's last record, if the log lacks that.
+    AtEnd,
+}
+
 /// A replica's knowledge of how its log compares with the object store.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreComparison {
     /// The last leader epoch in which this process has led, followed in sync, or compared the log
     /// with the object store.
     current_in: LeaderEpoch,
+    /// The last leader epoch in which the store was found to lack the log's lost end.
+    searched_in: LeaderEpoch,
     is_behind: bool,
     unchecked_from: Option<Offset>,
 }
@@ -21,6 +32,7 @@ impl Default for StoreComparison {
     fn default() -> StoreComparison {
         StoreComparison {
             current_in: LeaderEpoch::NONE,
+            searched_in: LeaderEpoch::NONE,
             is_behind: false,
             unchecked_from: None,
         }
@@ -31,6 +43,11 @@ impl StoreComparison {
     /// The log needs no manifest in this leader epoch.
     pub fn on_current(&mut self, epoch: LeaderEpoch) {
         self.current_in = epoch;
+    }
+
+    /// The store has no records after the end of the log, in this leader epoch.
+    pub fn on_searched(&mut self, epoch: LeaderEpoch) {
+        self.searched_in = epoch;
     }
 
     /// The leader has read the manifest.
@@ -84,6 +101,16 @@ impl Partition {
         };
         let candidate = self.replica().filter(|it| it.leader().is_none());
         self.store.current_in != epoch && candidate.is_some_and(|it| may_continue(it.log()))
+    }
+
+    /// Whether the store may have records of a lost end that no replica has.
+    pub fn may_find_end_in_store(&self) -> bool {
+        let uploads = self
+            .settings
+            .tiering
+            .as_ref()
+            .is_some_and(|it| it.is_enabled);
+        uploads && self.store.searched_in != self.metadata.leader_epoch
     }
 
     /// Whether the replica reads the manifest before it leads, because the object store may have

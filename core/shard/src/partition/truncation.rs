@@ -32,6 +32,8 @@ pub(crate) enum TruncationTarget {
     EndAt(Offset),
     /// It is empty and starts at this offset.
     RestartAt(Offset),
+    /// The same, but its records are set aside, and its end stays in doubt.
+    Recopy(Offset),
     /// It keeps its records, and learns the producer state of its filled holes.
     Replay,
     /// It keeps its records, and its lost end becomes a hole.
@@ -43,7 +45,7 @@ impl TruncationTarget {
     pub fn end(self) -> Offset {
         match self {
             TruncationTarget::EndAt(end) => end,
-            TruncationTarget::RestartAt(_) => Offset(0),
+            TruncationTarget::RestartAt(_) | TruncationTarget::Recopy(_) => Offset(0),
             TruncationTarget::Replay | TruncationTarget::Extend => Offset(i64::MAX),
         }
     }
@@ -51,7 +53,7 @@ impl TruncationTarget {
     /// The offset at which the log continues at the latest.
     pub fn next_offset(self) -> Offset {
         match self {
-            TruncationTarget::RestartAt(start) => start,
+            TruncationTarget::RestartAt(start) | TruncationTarget::Recopy(start) => start,
             _ => self.end(),
         }
     }
@@ -85,7 +87,8 @@ impl Partition {
         let removes_tail = matches!(target, TruncationTarget::EndAt(end)
             if self.open_log().is_some_and(|log| end < log.assigned()));
         let may_be_acknowledged = has_missed_restart && removes_tail;
-        let kind = match is_unclean || follows_hole {
+        let is_recopy = matches!(target, TruncationTarget::Recopy(_));
+        let kind = match is_unclean || follows_hole || is_recopy {
             true => Some(StrayKind::Replaced),
             false => may_be_acknowledged.then_some(StrayKind::Truncated),
         };
@@ -107,6 +110,7 @@ impl Partition {
         let text = self.describe_truncation(target, removes_tail);
         // Tiered storage cannot tell whether the records that it contradicts were committed.
         let reason = match self.reopening.remote_state() {
+            _ if is_recopy => ", so it sets its log aside, and fetches the partition again",
             Some(_) if is_unclean => {
                 ", which replace this replica's last ones, as after a change of leader"
             }
@@ -125,6 +129,10 @@ impl Partition {
         match target {
             TruncationTarget::Replay => format!("{name}: reopening the log after its repair"),
             TruncationTarget::Extend => format!("{name}: no replica has the lost end of the log"),
+            TruncationTarget::Recopy(_) => format!(
+                "{name}: another replica has removed tombstones or transaction markers that this \
+                 elected replica lacks"
+            ),
             TruncationTarget::EndAt(end) if self.metadata.leader == self.node && !removes_tail => {
                 format!("{name}: a replica has returned with records from offset {end} on")
             }

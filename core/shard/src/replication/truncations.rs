@@ -30,7 +30,7 @@ impl Truncations {
         lowered.high_watermark = old.high_watermark.min(end);
         lowered.cleaned = old.cleaned.min(end);
         lowered.log_start = match target {
-            TruncationTarget::RestartAt(start) => start,
+            TruncationTarget::RestartAt(start) | TruncationTarget::Recopy(start) => start,
             _ => old.log_start,
         };
         let log = partition.replica().expect(was_closed).log();

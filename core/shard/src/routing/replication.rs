@@ -153,9 +153,9 @@ impl Shard {
                 self.report_holes(now, slot, fx);
             }
             Some(Verdict::Search) => self.repairs.hurry(now, partition.id, &mut self.timers),
-            Some(Verdict::Restore(near)) => {
+            Some(Verdict::Restore(restart)) => {
                 let tiering = self.tiering.as_mut().expect("a tiered log has a store");
-                tiering.on_offset_moved(partition.id, near);
+                tiering.request_restart(partition.id, restart);
             }
             Some(Verdict::Reopen(target)) => self.truncate(now, slot, target, fx),
             Some(Verdict::Incomplete(why)) => self.abandon_log(now, slot, &why, fx),

@@ -10,6 +10,7 @@ use ottla_protocol::ErrorCode;
 use crate::partition::Wait;
 use crate::partition::query::{PendingQuery, QueryKind, Requester};
 use crate::partition::remote::{Finished, Miss};
+use crate::partition::store::Restart;
 use crate::partition::truncation::TruncationTarget;
 use crate::state::operations::OpKind;
 use crate::tiered::{Completion, TierAction, Tiering};
@@ -236,7 +237,8 @@ impl Shard {
             && partition.metadata.leader_epoch == part.leader_epoch
         {
             if Offset(0) <= part.log_start {
-                (self.tiering_mut()).on_offset_moved(part.partition, part.log_start);
+                let restart = Restart::Near(part.log_start);
+                self.tiering_mut().request_restart(part.partition, restart);
             }
             (self.fetchers).back_off(now, slot, limits::OFFSET_MOVED_BACKOFF_MS, &mut self.timers);
         }

@@ -36,6 +36,7 @@ use ottla_protocol::Uuid;
 
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::remote::{CacheSettings, Finished, Miss, RemoteCache, RemoteLog};
+use crate::partition::store::Restart;
 use crate::partition::{Partition, Partitions};
 use crate::state::throttle::Throttle;
 use crate::{Answer, PartitionId, ShardEffects, Start, limits, report_pool};
@@ -185,10 +186,10 @@ impl Tiering {
         partitions
     }
 
-    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE from a follower's leader, whose files start here.
-    pub fn on_offset_moved(&mut self, id: PartitionId, local_start: Offset) {
+    /// Makes a replica that does not lead continue after the records in the store.
+    pub fn request_restart(&mut self, id: PartitionId, restart: Restart) {
         if let Some(tier) = self.tiers.get_mut(&id) {
-            tier.restart_near = Some(local_start);
+            tier.restart = Some(restart);
             self.visit_now(id);
         }
     }

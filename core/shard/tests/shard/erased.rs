@@ -2,13 +2,13 @@
 
 use ottla_machine::Offset;
 use ottla_metadata::Partition as Metadata;
-use ottla_shard::Read;
 use ottla_shard::limits::REPLICATION_BACKOFF_MS;
+use ottla_shard::{LOG_END_PROBE, Read};
 
 use crate::comparisons::{ends_at, show_open_log};
-use crate::inventory::{end, start};
-use crate::replication::{follow_in_new_fetcher, give, led, replicating};
-use crate::world::{Setting, World};
+use crate::inventory::{end, segment, start};
+use crate::replication::{answer, follow_in_new_fetcher, give, led, replicating};
+use crate::world::{Setting, World, at};
 
 const RETENTION_MS: i64 = 60_000;
 /// The erased offset of a leader that runs Kafka.
@@ -208,18 +208,98 @@ fn follower_of_kafka_is_replaced_after_an_absence_of_the_retention_time() {
     }
 }
 
+/// A restarted replica with one record, which is elected while node 2 has three.
+fn elected(is_clean: bool) -> World {
+    let (disk, mut cluster) = end(absent_replica(Some(0)), true);
+    cluster.isr(1, 0, &[1, 2]);
+    match is_clean {
+        true => cluster.elect(1, 0, 1),
+        false => cluster.elect_uncleanly(1, 0, 1),
+    }
+    start(disk, cluster, true)
+}
+
+/// Responds to the pending request as node 2, which has removed the record at offset 0 and its
+/// tombstone at offset 1. Returns whether there was a request.
+fn respond_as_compacted(world: &mut World) -> bool {
+    let Some(wanted) = world.rounds.first().map(|it| it.wanted[0]) else {
+        return false;
+    };
+    answer(world, wanted.from.0, |it| {
+        (it.high_watermark, it.erased_offset) = (Offset(3), Some(Offset(2)));
+        match wanted.last_epoch {
+            LOG_END_PROBE => ends_at(3)(it),
+            _ => it.records = led(2, 1, &["kept"]),
+        }
+    });
+    true
+}
+
+fn complete_from_compacted(world: &mut World) {
+    for _ in 0..50 {
+        respond_as_compacted(world);
+        world.pass(REPLICATION_BACKOFF_MS);
+    }
+    assert!(world.leads(), "{:?}", world.notes);
+    assert_eq!(world.replica().assigned, Offset(3));
+    world.cluster.isr(1, 0, &[1]);
+    world.cluster.config("t", "min.insync.replicas", "1");
+    world.follow();
+    world.run();
+    assert_eq!(world.all(1, 0), [(2, "kept".to_owned())]);
+}
+
+fn strays(world: &World) -> Vec<String> {
+    let names = world.disk.names("").into_iter();
+    names.filter(|it| it.ends_with("-stray")).collect()
+}
+
 #[test]
-fn elected_replica_does_not_complete_its_log_past_a_removed_tombstone() {
-    for (erased, gives_way) in [(1, false), (2, true)] {
-        let (disk, mut cluster) = end(absent_replica(Some(0)), true);
-        cluster.isr(1, 0, &[1, 2]);
-        cluster.elect(1, 0, 1);
-        let mut world = start(disk, cluster, true);
-        give(&mut world, 0, |it| {
-            ends_at(2)(it);
-            it.high_watermark = Offset(2);
-        });
-        supply(&mut world, 1, Some(erased), 2);
-        assert_eq!(is_lost(&world), gives_way);
+fn elected_replica_that_has_reached_the_erased_offset_keeps_its_log() {
+    let mut world = elected(true);
+    give(&mut world, 0, ends_at(2));
+    supply(&mut world, 1, Some(1), 2);
+    assert!(world.leads() && strays(&world).is_empty());
+}
+
+#[test]
+fn elected_replica_that_has_missed_a_tombstone_copies_the_entire_log() {
+    for is_clean in [true, false] {
+        let mut world = elected(is_clean);
+        complete_from_compacted(&mut world);
+        let [stray] = &strays(&world)[..] else {
+            panic!("{:?}", world.notes);
+        };
+        assert_eq!(world.disk.names(stray), [segment(0)]);
+        assert_eq!(world.metric("ottla_replica_corruptions_total"), 0);
+    }
+}
+
+#[test]
+fn interrupted_copy_of_an_elected_replica_does_not_lead() {
+    for turns in 0.. {
+        let mut world = elected(false);
+        for _ in 0..turns {
+            if !world.turn() && !respond_as_compacted(&mut world) && world.is_idle() {
+                world.now = at(world.now.wall.0 + REPLICATION_BACKOFF_MS);
+            }
+        }
+        if world.leads() {
+            break;
+        }
+        assert!(turns < 2_000, "the copy never ends");
+        let (media, mut cluster) = world.power_loss();
+        cluster.fence(2);
+        let mut world = World::over(media, cluster, Setting::seed(2)).up();
+        world.pass(60_000);
+        if world.leads() {
+            // The copy is complete, or has not touched the log yet.
+            let is_complete = world.replica().assigned == Offset(3);
+            assert!(is_complete || strays(&world).is_empty(), "{turns} turns");
+            continue;
+        }
+        world.cluster.broker(2, "rack");
+        world.follow();
+        complete_from_compacted(&mut world);
     }
 }

@@ -8,7 +8,9 @@ use ottla_record::{BuilderSettings, Compression};
 use ottla_shard::limits::RETENTION_BACKOFF_MS;
 
 use crate::cluster::{Cluster, topic_id};
-use crate::inventory::{edit, end, flip_last_bit, save_inventory, segment};
+use crate::corruption::Replica;
+use crate::disk::Disk;
+use crate::inventory::{edit, end, flip_last_bit, remove_segment, save_inventory, segment};
 use crate::world::{Setting, World, at, batch};
 
 /// The producer and the sequence of each batch. Each batch has its own segment.
@@ -52,6 +54,15 @@ fn settle_tier(world: &mut World) {
 /// A crashed leader that has uploaded its sealed segments, and has lost its producer snapshots. Its
 /// recovery therefore skips the holes.
 fn corrupted(replicas: &[i32]) -> (Media, Cluster, Bucket) {
+    let (mut disk, cluster, bucket) = uploaded(replicas);
+    for offset in HOLES {
+        edit(&mut disk, "t-0", &segment(offset), |it| flip_last_bit(it));
+    }
+    (disk.media, cluster, bucket)
+}
+
+/// The same without holes.
+fn uploaded(replicas: &[i32]) -> (Disk, Cluster, Bucket) {
     let mut cluster = Cluster::new();
     cluster.broker(2, "a");
     cluster.topic_on("t", 1, 1, replicas, &[1]);
@@ -79,10 +90,7 @@ fn corrupted(replicas: &[i32]) -> (Media, Cluster, Bucket) {
             disk.media.unlink(&format!("t-0/{name}")).expect("a file");
         }
     }
-    for offset in HOLES {
-        edit(&mut disk, "t-0", &segment(offset), |it| flip_last_bit(it));
-    }
-    (disk.media, cluster, bucket)
+    (disk, cluster, bucket)
 }
 
 /// The last offset of each producer, once the holes are deleted.
@@ -150,4 +158,19 @@ fn producers_of_offloaded_holes_survive_a_power_loss_at_any_moment() {
         }
         assert!(turns < 2_000, "the holes are never deleted");
     }
+}
+
+#[test]
+fn lost_end_that_no_replica_has_is_a_hole_only_beyond_the_store() {
+    let (mut disk, mut cluster, bucket) = uploaded(&[1, 2]);
+    (3..6).for_each(|base| remove_segment(&mut disk, base));
+    cluster.elect(1, 0, 1);
+    let mut world = started(disk.media, cluster, bucket, 1);
+    world.run();
+    world.serve(5, &[(2, &Replica::new())]);
+    assert!(world.leads(), "{:?}", world.notes);
+    assert_eq!(world.holes(), [(5, 6)]);
+    let replica = world.replica();
+    let log = replica.replica().expect("a log").log();
+    assert!(log.is_remote(Offset(0)) && log.is_remote(Offset(4)));
 }

@@ -4,6 +4,8 @@
 //! Invariants
 //! - A step is decided only once the fetched records are promised, the markers are durable, and
 //!   the filled holes are replayed.
+//! - A lost end becomes a hole only beyond the records that the object store has. No follower could
+//!   pass that hole, and no accepted loss gives uploaded records up.
 //! - Another log's last batch is ignored if it follows a gap and is not committed. Compaction
 //!   leaves gaps only between committed batches, so its base offset may be corrupt.
 
@@ -12,11 +14,12 @@ use ottla_machine::{Emit, LeaderEpoch, Level, NodeId, Now, Offset, sometimes};
 use ottla_protocol::ErrorCode;
 use ottla_record::Batches;
 use ottla_replica::Promise;
-use ottla_replica::succession::{Candidate, Peer, PeerLog, PeerState, Step, Supply, Waiver};
+use ottla_replica::succession::{Candidate, Peer, PeerState, Step, Supply, Waiver};
 
 use super::peer::Response;
 use super::{Comparison, ComparisonView, Verdict};
 use crate::partition::Partition;
+use crate::partition::store::Restart;
 use crate::partition::truncation::TruncationTarget;
 use crate::{FETCH_AT_HOLE, FetchPosition, Fetched, ShardEffects, limits};
 
@@ -57,7 +60,7 @@ impl Comparison {
         }
         if let Some(end) = self.progress.restore_near.take() {
             sometimes!(fx, "an elected replica lacked remote records");
-            return Some(Verdict::Restore(end));
+            return Some(Verdict::Restore(Restart::Near(end)));
         }
         let replica = view.partition.replica();
         let replica = replica.expect("an open partition has a log");
@@ -74,6 +77,16 @@ impl Comparison {
             (self.peers.values_mut()).for_each(|it| it.set_supply(Supply::Blocked));
         }
         let step = self.next_step(view, log);
+        if step == Step::Extend && view.partition.may_find_end_in_store() {
+            let text = format!(
+                "{}: no replica has the records from offset {end} on, so this one leads only once \
+                 it has read the object store. To give them up instead, set \
+                 unclean.leader.election.enable=true on the topic",
+                view.partition.dir_name
+            );
+            view.partition.report_once(Level::Warn, text, fx);
+            return Some(Verdict::Restore(Restart::AtEnd));
+        }
         if let Step::Fetch(node) = step
             && view.partition.partners.admits(node)
             && let Some(peer) = self.peers.get_mut(&node).filter(|it| !it.is_busy)
@@ -131,6 +144,7 @@ impl Comparison {
             holes: &Vec::from_iter(log.holes()),
             guessed_holes: &Vec::from_iter(log.guessed_holes()),
             has_searched: partition.integrity.has_searched(&peers, waiver),
+            source: partition.integrity.source().filter(|_| log.is_copying()),
             min_isr: partition.min_insync_replicas(),
             waiver,
             peers: &peers,
@@ -156,6 +170,12 @@ impl Comparison {
             Step::Search => return Some(Verdict::Search),
             Step::Truncate(end) => return Some(Verdict::Reopen(TruncationTarget::EndAt(end))),
             Step::Restart(at) => return Some(Verdict::Reopen(TruncationTarget::RestartAt(at))),
+            Step::Recopy(_, start) => {
+                sometimes!(fx, "an elected replica had missed a removed tombstone");
+                let log = partition.open_log().expect("a candidate's log is open");
+                let target = TruncationTarget::Recopy(start.max(log.start_offset()));
+                return Some(Verdict::Reopen(target));
+            }
             Step::Extend => return Some(Verdict::Reopen(TruncationTarget::Extend)),
             Step::GiveUp(node) => {
                 return Some(Verdict::Incomplete(format!(
@@ -208,7 +228,6 @@ impl Comparison {
         fx: &mut ShardEffects,
     ) {
         self.progress.is_fetching = false;
-        let is_outranked = self.is_outranked(from, partition);
         let peer = self.peers.get_mut(&node).expect("the peer was asked");
         let mut parts = fetched.into_iter().flatten();
         let part = parts.find(|it| it.partition == partition.id);
@@ -237,11 +256,8 @@ impl Comparison {
         }
         match partition.continue_from(now, node, part) {
             Continuity::Pending => return,
-            Continuity::Broken if is_outranked => {
-                peer.erased_offset = part.erased_offset;
-                return peer.set_supply(Supply::Diverged);
-            }
-            Continuity::Broken | Continuity::Intact => {}
+            Continuity::Broken => return peer.set_supply(Supply::Erased),
+            Continuity::Intact => {}
         }
         let committed = self.progress.committed.max(part.high_watermark);
         let (len, is_misplaced) = placed_prefix(part, from, source.end, committed, fx);
@@ -265,16 +281,8 @@ impl Comparison {
             return peer.set_supply(Supply::Blocked);
         }
         if from < end {
-            self.peers.values_mut().for_each(|it| it.unblock(end));
+            self.peers.values_mut().for_each(|it| it.unblock());
         }
-    }
-
-    /// All logs count, because the high watermark of a source may be stale.
-    fn is_outranked(&self, end: Offset, partition: &Partition) -> bool {
-        self.peers.values().any(|peer| match &peer.response {
-            Response::Log(log) => end < log.end && outranks(log, end, partition),
-            _ => false,
-        })
     }
 }
 
@@ -288,13 +296,6 @@ fn supply_after(error: Option<ErrorCode>) -> Supply {
         Some(ErrorCode::KafkaStorageError) => Supply::Hidden,
         Some(_) => Supply::Blocked,
     }
-}
-
-/// Whether a candidate that ends at `end` gives way to this log unless it can copy its records.
-/// Otherwise it would lead without them, which is worse than a missed tombstone.
-fn outranks(source: &PeerLog, end: Offset, partition: &Partition) -> bool {
-    let is_voided = source.epoch < partition.metadata.unclean_epoch;
-    end < source.high_watermark && !is_voided && !partition.settings.allows_unclean_elections
 }
 
 /// The size of the batches to append, and whether the next one has a doubtful base offset.

@@ -22,6 +22,7 @@ use ottla_metadata::Image;
 use self::latecomers::Latecomers;
 use self::peer::{ProbedPeer, Response};
 use crate::log_dirs::log_dir::LogDirs;
+use crate::partition::store::Restart;
 use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Partitions};
 use crate::state::operations::Operations;
@@ -109,9 +110,9 @@ pub(crate) enum Verdict {
     FoundHoles,
     /// Its repair must try the replicas that have responded. The comparison continues.
     Search,
-    /// Another replica, which ends here, has moved the missing records to the object store. The log
-    /// must continue after them, as a follower's would. The comparison continues.
-    Restore(Offset),
+    /// The object store may have the missing records. The log must continue after them, as a
+    /// follower's would. The comparison continues.
+    Restore(Restart),
     /// Its log must change in this way, and is then compared again.
     Reopen(TruncationTarget),
     /// It lacks committed records that it cannot fetch, as this message explains.

@@ -18,8 +18,6 @@ pub(super) struct ProbedPeer {
     pub is_busy: bool,
     /// The earliest time of the next probe.
     pub probe_at: Time,
-    /// Its erased offset, if only that keeps its log from continuing the candidate's.
-    pub erased_offset: Option<Offset>,
 }
 
 /// The meaning of a response to a probe.
@@ -91,11 +89,9 @@ impl ProbedPeer {
         }
     }
 
-    /// Lets the replica be tried again, because the candidate's end has moved to `end`.
-    pub fn unblock(&mut self, end: Offset) {
-        let is_reached = self.erased_offset.take_if(|it| *it <= end).is_some();
-        if is_reached || matches!(self.response, Response::Log(it) if it.supply != Supply::Diverged)
-        {
+    /// Lets the replica be tried again, because the candidate's end has moved.
+    pub fn unblock(&mut self) {
+        if matches!(self.response, Response::Log(it) if it.supply != Supply::Diverged) {
             self.set_supply(Supply::Possible);
         }
     }

@@ -12,6 +12,7 @@ use crate::log_dirs::checkpoints::CheckpointedOffsets;
 use crate::log_dirs::log_dir::LogDirs;
 use crate::partition::directory::{CheckOutcome, DirectoryCheck};
 use crate::partition::stray::StrayName;
+use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, PartitionStage, Partitions};
 
 fn was_set_aside(name: &Name, stray: &StrayName) -> OpenFailure {
@@ -240,7 +241,12 @@ impl Opener {
         let mut log = match partition.reopening.truncation_mut() {
             Some(truncation) => {
                 truncation.started = true;
-                Log::open_truncated(place, config, start, truncation.target.end(), now, fx)
+                let target = truncation.target;
+                let mut log = Log::open_truncated(place, config, start, target.end(), now, fx);
+                if let TruncationTarget::Recopy(_) = target {
+                    log.keep_unconfirmed_end();
+                }
+                log
             }
             None => Log::open(place, config, start, now, fx),
         };

@@ -39,6 +39,7 @@ use super::sweep::Sweep;
 use super::upload::Upload;
 use crate::partition::Partition;
 use crate::partition::query::PendingQuery;
+use crate::partition::store::Restart;
 use crate::state::throttle::Throttle;
 use crate::{PartitionId, ShardEffects, limits};
 use copying::Copying;
@@ -180,8 +181,8 @@ pub(super) struct Tier {
     /// The number of consecutive reads that found no valid index.
     bad_indexes: u8,
     pub wants_manifest: bool,
-    /// The leader's local start, if this follower's next record is only in the store.
-    pub restart_near: Option<Offset>,
+    /// Set if this replica does not lead, and its next record may be only in the store.
+    pub restart: Option<Restart>,
     /// Since when this leader waits for the manifest before it leads.
     elected_at: Option<Time>,
     /// The end and the time of the last remote read.
@@ -212,7 +213,7 @@ impl Tier {
             failure: None,
             bad_indexes: 0,
             wants_manifest: false,
-            restart_near: None,
+            restart: None,
             elected_at: None,
             last_read: None,
             refresh_at: Time::ZERO,
@@ -298,7 +299,7 @@ impl Tier {
             None => {
                 let is_stale = v.log().awaits_upload() && self.refresh_at <= v.now.mono;
                 let is_missing = self.manifest.is_none() && v.log().awaits_producers().is_some();
-                if is_stale || is_missing || self.wants_manifest || self.restart_near.is_some() {
+                if is_stale || is_missing || self.wants_manifest || self.restart.is_some() {
                     self.read_manifest(v);
                 }
             }
@@ -406,7 +407,20 @@ impl Tier {
         v: &mut Visit<'_>,
     ) -> Result<(), String> {
         let assigned = v.log().assigned();
-        let restart_near = self.restart_near.take().filter(|near| assigned < *near);
+        let continues_log =
+            |it: &Manifest| assigned < it.end() && revision::is_adoptable(it, v.log());
+        let restart_near = match self.restart.take() {
+            Some(Restart::Near(near)) => (assigned < near).then_some(near),
+            Some(Restart::AtEnd) => {
+                let later = manifest.as_ref().filter(|it| continues_log(it));
+                if later.is_none() {
+                    let epoch = v.partition.metadata.leader_epoch;
+                    v.partition.store.on_searched(epoch);
+                }
+                later.map(Manifest::end)
+            }
+            None => None,
+        };
         let Some(manifest) = manifest else {
             self.wants_manifest &= v.log().has_remote();
             let is_needed = restart_near.is_some() || v.log().has_remote();
@@ -554,7 +568,7 @@ impl Tier {
                 producers,
             });
             v.actions.push(TierAction::Restart(start, state));
-            self.restart_near = None;
+            self.restart = None;
             self.on_progress();
         }
     }
