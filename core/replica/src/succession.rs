@@ -19,7 +19,8 @@
 //!   they were never committed.
 //! - It truncates only at a hole, and only if no record after the hole is known to be committed.
 //! - It skips no tombstone. If its source has removed one, it sets its log aside, with its end in
-//!   doubt, and copies the source's entire log.
+//!   doubt, and copies the source's entire log. The caller reports no [`Supply::Erased`] under
+//!   [`Waiver::All`], with which an interrupted copy would lead.
 //! - It reuses no offset that may be committed and is known to have been durable: a lost end that
 //!   no replica has becomes a hole.
 //! - Without a witness, it keeps a hole with guessed epochs while another log reaches into it.
@@ -338,11 +339,15 @@ impl Candidate<'_> {
             (continues_copy, trust, is_possible, log.end)
         })?;
         // A witness has the records of a blocked replica too, even if its high watermark lags.
-        let can_supply =
-            |(_, log): &(&Peer, &PeerLog)| log.supply == Supply::Possible && self.end < log.end;
+        let witness = |supply| {
+            let mut longer = self.witnesses().filter(|(_, log)| self.end < log.end);
+            longer.find(|(_, log)| log.supply == supply)
+        };
+        // Two sources that fail in turn must not restart each other's copies.
+        let recopied = || witness(Supply::Erased).filter(|_| self.source.is_none());
         let (peer, log) = match log.supply {
             Supply::Possible => (peer, log),
-            _ => self.witnesses().find(can_supply).unwrap_or((peer, log)),
+            _ => (witness(Supply::Possible).or_else(recopied)).unwrap_or((peer, log)),
         };
         Some(match log.supply {
             Supply::Possible if self.end < log.start => Step::Restart(log.start),
@@ -601,6 +606,20 @@ mod tests {
         // An equally trusted log that still has the tombstone spares it that.
         peers[1].state = PeerState::Log(log(7));
         assert_eq!(in_doubt(&peers).next_step(), Step::Fetch(B));
+    }
+
+    #[test]
+    fn candidate_copies_all_of_a_witness_instead_of_waiting_for_a_hole() {
+        let mut blocked = log(9);
+        blocked.supply = Supply::Hidden;
+        let mut compacted = log(8);
+        compacted.supply = Supply::Erased;
+        let mut peers = outdated(blocked, compacted);
+        peers.iter_mut().for_each(|it| it.is_eligible = true);
+        let mut candidate = in_doubt(&peers);
+        assert_eq!(candidate.next_step(), Step::Recopy(B, Offset(0)));
+        candidate.source = Some(A);
+        assert_eq!(candidate.next_step(), Step::WaitForBlocked(A));
     }
 
     #[test]

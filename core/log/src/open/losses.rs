@@ -75,7 +75,8 @@ impl Opening {
         }
     }
 
-    /// Whether the inventory lists a segment with another size than its file has.
+    /// Whether the inventory lists a segment with another size than its file has, or before all
+    /// of it was flushed.
     pub(super) fn has_other_size(&self, base: i64) -> bool {
         let segments = &self.inventory.segments;
         let listed = segments.binary_search_by_key(&base, |it| it.base.0);
@@ -176,7 +177,8 @@ impl Opening {
         let mut bases =
             starts.filter_map(|it| Some(*self.log.segments.range(..=it).next_back()?.0));
         let is_restored = |base: &i64| {
-            *base < self.first && !self.is_missing(*base) && self.has_other_size(*base)
+            let is_own = !self.is_missing(*base) && !self.log.is_adopted(*base);
+            *base < self.first && is_own && self.has_other_size(*base)
         };
         if let Some(base) = bases.find(is_restored) {
             self.validate_from(base);

@@ -276,6 +276,26 @@ fn elected_replica_that_has_missed_a_tombstone_copies_the_entire_log() {
 }
 
 #[test]
+fn elected_replica_keeps_its_log_beside_an_unfinished_copy() {
+    let mut world = elected(false);
+    give(&mut world, 0, ends_at(2));
+    supply(&mut world, 1, Some(5), 2);
+    assert!(world.leads() && strays(&world).is_empty());
+    assert_eq!(world.replica().assigned, Offset(1));
+}
+
+#[test]
+fn elected_replica_keeps_its_log_if_unclean_elections_are_enabled() {
+    let mut world = elected(false);
+    (world.cluster).config("t", "unclean.leader.election.enable", "true");
+    world.follow();
+    give(&mut world, 0, ends_at(2));
+    supply(&mut world, 1, Some(2), 2);
+    assert!(world.leads() && strays(&world).is_empty());
+    assert_eq!(world.replica().assigned, Offset(2));
+}
+
+#[test]
 fn interrupted_copy_of_an_elected_replica_does_not_lead() {
     for turns in 0.. {
         let mut world = elected(false);

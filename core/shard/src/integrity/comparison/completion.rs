@@ -256,6 +256,12 @@ impl Comparison {
         }
         match partition.continue_from(now, node, part) {
             Continuity::Pending => return,
+            // Such a topic would lead with an interrupted copy, which is worse than a deleted key.
+            Continuity::Broken if partition.settings.allows_unclean_elections => {}
+            // That log is an unfinished copy itself, and lacks keys that this one may have.
+            Continuity::Broken if Some(source.end) < part.erased_offset => {
+                return peer.set_supply(Supply::Diverged);
+            }
             Continuity::Broken => return peer.set_supply(Supply::Erased),
             Continuity::Intact => {}
         }

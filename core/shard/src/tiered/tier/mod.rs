@@ -546,12 +546,14 @@ impl Tier {
             Purpose::Restart(end) => end,
         };
         let log = v.log();
-        let (start, may_restart) = match self.term.0 {
-            Some(_) => (
-                manifest.start.max(log.start_offset()),
-                revision::is_adoptable(manifest, log),
-            ),
-            None => (manifest.start, log.assigned() < end),
+        let may_restart = match self.term.0 {
+            Some(_) => revision::is_adoptable(manifest, log),
+            None => log.assigned() < end,
+        };
+        // A manifest lags behind DeleteRecords, and only a follower learns the start again.
+        let start = match v.partition.metadata.leader == v.partition.node {
+            true => manifest.start.max(log.start_offset()),
+            false => manifest.start,
         };
         let leader = v.partition.replica().and_then(|it| it.leader());
         if leader.is_some_and(|it| it.has_proposal()) {
