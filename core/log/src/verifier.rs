@@ -103,8 +103,8 @@ pub struct Expectations {
     pub current_epoch: Option<LeaderEpoch>,
     /// Whether `epochs` have a checksum. Two batches with a lower epoch then show a restored file.
     pub trusts_epochs: bool,
-    /// Whether the file was listed with another size. One such batch at its end then suffices.
-    pub has_other_size: bool,
+    /// Whether the file is not listed with its size. One such batch at its end then suffices.
+    pub may_be_restored: bool,
 }
 
 impl Expectations {
@@ -122,7 +122,7 @@ impl Expectations {
             later_epochs: Vec::new(),
             current_epoch: None,
             trusts_epochs: false,
-            has_other_size: false,
+            may_be_restored: false,
         }
     }
 }
@@ -477,7 +477,7 @@ impl Verifier {
             |it: &Header| it.partition_leader_epoch == header.partition_leader_epoch;
         let is_confirmed = match next {
             Some(next) => has_same_epoch(&next) || self.is_outdated(&next),
-            None => is_last && self.expects.has_other_size,
+            None => is_last && self.expects.may_be_restored,
         };
         is_confirmed && self.is_outdated(header)
     }

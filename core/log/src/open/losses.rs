@@ -75,12 +75,11 @@ impl Opening {
         }
     }
 
-    /// Whether the inventory lists a segment with another size than its file has, or before all
-    /// of it was flushed.
-    pub(super) fn has_other_size(&self, base: i64) -> bool {
+    /// Whether a segment's file has its listed size, or may have any. `None` if it is not listed.
+    pub(super) fn has_listed_size(&self, base: i64) -> Option<bool> {
         let segments = &self.inventory.segments;
-        let listed = segments.binary_search_by_key(&base, |it| it.base.0);
-        listed.is_ok_and(|it| ![0, self.len_of(base)].contains(&segments[it].bytes))
+        let listed = segments.binary_search_by_key(&base, |it| it.base.0).ok()?;
+        Some([0, self.len_of(base)].contains(&segments[listed].bytes))
     }
 
     /// A segment without a listed size is being compacted or truncated. Only a truncation may empty
@@ -178,7 +177,7 @@ impl Opening {
             starts.filter_map(|it| Some(*self.log.segments.range(..=it).next_back()?.0));
         let is_restored = |base: &i64| {
             let is_own = !self.is_missing(*base) && !self.log.is_adopted(*base);
-            *base < self.first && is_own && self.has_other_size(*base)
+            *base < self.first && is_own && self.has_listed_size(*base) == Some(false)
         };
         if let Some(base) = bases.find(is_restored) {
             self.validate_from(base);

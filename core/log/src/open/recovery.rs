@@ -156,7 +156,7 @@ impl Opening {
             epochs_end: self.epochs_certain_to(),
             // The epochs of adopted segments come from a file without a checksum.
             trusts_epochs: scanning.validated && self.peers.is_some() && !self.log.is_adopted(base),
-            has_other_size: self.has_other_size(base),
+            may_be_restored: self.has_listed_size(base) != Some(true),
             later_epochs: self.later_epochs.clone(),
             // Only an inventory of this log shows that the later batches are from this cluster.
             current_epoch: (self.peers)

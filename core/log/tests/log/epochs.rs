@@ -277,6 +277,25 @@ fn restored_batches_below_the_listed_epochs_keep_their_own() {
 }
 
 #[test]
+fn restored_batch_in_a_segment_that_was_compacted_since_is_truncated() {
+    let mut world = World::new(LogConfig::default());
+    for offset in 0..3 {
+        world.append(plain(1, 40, 999_000), 3).expect("appended");
+        world.run();
+        if offset == 0 {
+            world.log.request_roll();
+        }
+    }
+    let (disk, _, mut checkpoints) = crashed(world);
+    let inventory = checkpoints.inventory.as_mut().expect("saved");
+    assert_eq!(inventory.segments.len(), 2);
+    inventory.segments.truncate(1);
+    inventory.epochs.push((LeaderEpoch(5), Offset(2)));
+    (inventory.end, checkpoints.recovery_point) = (Offset(9), Offset(9));
+    assert_eq!(checkpoints.open(disk, 2).log.assigned(), Offset(2));
+}
+
+#[test]
 fn restored_batches_that_a_later_leader_has_replaced_are_truncated() {
     for (epochs, rolls_after) in [
         (&[3, 3, 3, 3, 3][..], None),
