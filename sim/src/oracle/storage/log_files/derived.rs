@@ -1,11 +1,11 @@
 //! Compares the indexes, producer snapshots and leader epochs of a stopped log with its batches.
 //! It shares only the batch parser with the broker. An offset or time index may be absent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use bytes::{Buf, Bytes};
-use ottla_record::{ABORT, Batch, Batches, Header, control_kind};
+use ottla_record::{ABORT, Batch, Batches, Header, NO_TIMESTAMP, control_kind};
 
 use crate::environment::storage::Storage;
 use crate::readers::on_disk;
@@ -30,6 +30,9 @@ struct Stored {
 struct Producers {
     /// The first offset of its open transaction. An earlier one may have been removed.
     open: BTreeMap<i64, i64>,
+    /// The producers whose open transaction precedes a filler. An accepted loss restores no marker
+    /// if the producer's next one has the same outcome, which the oracle `accepted-loss` checks.
+    before_filler: BTreeSet<i64>,
     /// The offset of its last marker.
     ended: BTreeMap<i64, i64>,
     /// The last offset of its last batch with a sequence.
@@ -241,12 +244,19 @@ fn check_aborts_exist(batches: &[Stored], index: &[u8]) -> Checked {
 impl Producers {
     /// Applies the batches of a segment, and checks that its transaction index has their aborts.
     fn replay(&mut self, batches: &[Stored], index: Option<&[u8]>) -> Checked {
-        for batch in batches.iter().filter(|it| it.header.has_producer_id()) {
+        for batch in batches {
             let header = &batch.header;
+            if !header.has_producer_id() {
+                if header.records_count == 0 && header.max_timestamp == NO_TIMESTAMP {
+                    self.before_filler.extend(self.open.keys());
+                }
+                continue;
+            }
             let producer = header.producer_id;
             let offset = header.base_offset;
             if header.is_control() {
                 self.ended.insert(producer, offset);
+                self.before_filler.remove(&producer);
                 let first = self.open.remove(&producer);
                 if let Some(first) = first.filter(|_| batch.aborts)
                     && let Some(index) = index
@@ -293,7 +303,7 @@ impl Producers {
         }
         for (producer, open) in &self.open {
             let first = states.get(producer).map_or(-1, |(_, first)| *first);
-            if !(0..=*open).contains(&first) {
+            if !(0..=*open).contains(&first) && !self.before_filler.contains(producer) {
                 return wrong(producer, "lacks the open transaction of");
             }
         }
