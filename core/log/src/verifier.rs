@@ -475,9 +475,10 @@ impl Verifier {
     fn has_other_history(&self, header: &Header, next: Option<Header>, is_last: bool) -> bool {
         let has_same_epoch =
             |it: &Header| it.partition_leader_epoch == header.partition_leader_epoch;
+        let is_in_order = self.previous_epoch <= Some(header.partition_leader_epoch);
         let is_confirmed = match next {
             Some(next) => has_same_epoch(&next) || self.is_outdated(&next),
-            None => is_last && self.expects.may_be_restored,
+            None => is_last && self.expects.may_be_restored && is_in_order,
         };
         is_confirmed && self.is_outdated(header)
     }

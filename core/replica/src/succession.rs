@@ -343,8 +343,10 @@ impl Candidate<'_> {
             let mut longer = self.witnesses().filter(|(_, log)| self.end < log.end);
             longer.find(|(_, log)| log.supply == supply)
         };
-        // Two sources that fail in turn must not restart each other's copies.
-        let recopied = || witness(Supply::Erased).filter(|_| self.source.is_none());
+        // Two sources whose fetches fail in turn must not restart each other's copies. Holes cannot
+        // cause that, because a log with a hole below this one's end is `Hidden`.
+        let may_recopy = self.source.is_none() || log.supply != Supply::Blocked;
+        let recopied = || witness(Supply::Erased).filter(|_| may_recopy);
         let (peer, log) = match log.supply {
             Supply::Possible => (peer, log),
             _ => (witness(Supply::Possible).or_else(recopied)).unwrap_or((peer, log)),
@@ -610,16 +612,20 @@ mod tests {
 
     #[test]
     fn candidate_copies_all_of_a_witness_instead_of_waiting_for_a_hole() {
-        let mut blocked = log(9);
-        blocked.supply = Supply::Hidden;
-        let mut compacted = log(8);
-        compacted.supply = Supply::Erased;
-        let mut peers = outdated(blocked, compacted);
-        peers.iter_mut().for_each(|it| it.is_eligible = true);
-        let mut candidate = in_doubt(&peers);
-        assert_eq!(candidate.next_step(), Step::Recopy(B, Offset(0)));
-        candidate.source = Some(A);
-        assert_eq!(candidate.next_step(), Step::WaitForBlocked(A));
+        let step = |supply, source| {
+            let mut blocked = log(9);
+            blocked.supply = supply;
+            let mut compacted = log(8);
+            compacted.supply = Supply::Erased;
+            let mut peers = outdated(blocked, compacted);
+            peers.iter_mut().for_each(|it| it.is_eligible = true);
+            let mut candidate = in_doubt(&peers);
+            candidate.source = source;
+            candidate.next_step()
+        };
+        assert_eq!(step(Supply::Blocked, None), Step::Recopy(B, Offset(0)));
+        assert_eq!(step(Supply::Hole, Some(A)), Step::Recopy(B, Offset(0)));
+        assert_eq!(step(Supply::Blocked, Some(A)), Step::WaitForBlocked(A));
     }
 
     #[test]

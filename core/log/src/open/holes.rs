@@ -287,7 +287,10 @@ impl Opening {
                 let open_since = self.log.producers.open_since(producer);
                 first = first.max(open_since.unwrap_or(offsets.start).0);
             }
-            self.log.aborted.add(Aborted { first, ..*aborted });
+            // Kafka's cleaner keeps an entry for one pass after it has removed the records.
+            if first < aborted.last {
+                self.log.aborted.add(Aborted { first, ..*aborted });
+            }
             (self.log.producers).end_without_marker(producer, aborted.last);
         }
     }
