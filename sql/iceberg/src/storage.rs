@@ -77,6 +77,11 @@ fn failed(verb: &str, location: &str, fault: StoreFault) -> Error {
     Error::Retriable(format!("cannot {verb} {location}: {why}"))
 }
 
+/// Whether S3 has accepted the credentials, and denied the request. The fault of a read has only text.
+pub(crate) fn is_access_denied(error: &Error) -> bool {
+    matches!(error, Error::Retriable(why) if why.contains("HTTP status 403 (AccessDenied)"))
+}
+
 fn missing(location: &str) -> Error {
     Error::corrupt(location, "the file is missing")
 }

@@ -3,13 +3,13 @@
 import json
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 from brokers import Broker, wait_until
 from lakes import Lake, Readers
-from mock_s3 import MockS3
+from mock_s3 import MockS3, Response
 from sql import Sql, append, fill, record
 from sql_workers import BROKER_SETTINGS
 
@@ -25,6 +25,17 @@ def readers() -> Iterator[Readers]:
         yield started
 
 
+def deny_reads(store: MockS3, is_denied: Callable[[str], bool]) -> None:
+    """Makes the store respond to the reads of some keys as AWS does to a client without a permission."""
+    class Handler(store.RequestHandlerClass):  # type: ignore[misc, name-defined]
+        def perform(self, key: str, query: dict[str, str], body: bytes) -> Response:
+            if self.command == "GET" and "list-type" not in query and is_denied(key):
+                return 403, b"<Error><Code>AccessDenied</Code></Error>", {}
+            return super().perform(key, query, body)
+
+    store.RequestHandlerClass = Handler
+
+
 @pytest.mark.parametrize("denied", [{"LIST"}, {"DELETE"}, {"LIST", "DELETE"}], ids=lambda it: "-".join(sorted(it)))
 def test_table_without_a_catalog_needs_no_listing_or_deletion(broker: Broker, tmp_path: Path, name: str, denied: set[str]) -> None:
     def offsets() -> list[int]:
@@ -34,6 +45,8 @@ def test_table_without_a_catalog_needs_no_listing_or_deletion(broker: Broker, tm
     lake = Lake(Sql(tmp_path, broker.address), fill(broker, name, [{"n": 0}]), "s3://bucket/lake")
     with MockS3() as store:
         store.denied = denied
+        # AWS tells only a client that may list that a file is missing.
+        deny_reads(store, lambda key: "LIST" in denied and key not in store.objects)
         lake.sql.env["OTTLA_STORE_OPTIONS"] = store.options
         lake.sync("--property", "write.metadata.previous-versions-max=1")
         # A crash between a commit and its hint leaves this.
@@ -46,6 +59,18 @@ def test_table_without_a_catalog_needs_no_listing_or_deletion(broker: Broker, tm
         assert lake.verify("--until", "end") == {"equal": 4}
     log = lake.log.read_text()
     assert log.count("unused files stay") == 1 and "will recover" not in log
+
+
+def test_table_that_sync_may_not_read_is_not_replaced(broker: Broker, tmp_path: Path, name: str) -> None:
+    lake = Lake(Sql(tmp_path, broker.address), fill(broker, name, [{"n": 0}]), "s3://bucket/lake")
+    with MockS3() as store:
+        store.denied = {"LIST"}
+        lake.sql.env["OTTLA_STORE_OPTIONS"] = store.options
+        lake.sync()
+        before = dict(store.objects)
+        deny_reads(store, lambda key: True)
+        assert "AccessDenied" in lake.sync(code=1)
+        assert store.objects == before
 
 
 @pytest.mark.nightly

@@ -6,12 +6,15 @@
 //! Old versions are deleted, so a frozen writer can create one again. It then finds a higher one,
 //! and does not take its commit for a success. Where the store denies listings or deletions, no
 //! version is deleted, so it is enough to follow the numbers from the hint.
+//!
+//! AWS denies the read of a missing file to a client that may not list. So such a file counts as
+//! missing. That loses nothing if it exists, because only a conditional write creates it.
 
 use super::Version;
 use crate::error::{Error, Result};
 use crate::format::{Metadata, MetadataLogEntry, Update};
 use crate::settings::Settings;
-use crate::storage::{Storage, file_name, without_scheme};
+use crate::storage::{Storage, file_name, is_access_denied, without_scheme};
 
 const HINT: &str = "version-hint.text";
 /// Hadoop's checksum of a hint that Spark has written.
@@ -21,6 +24,8 @@ const HINT_CHECKSUM: &str = ".version-hint.text.crc";
 struct Listing {
     versions: Vec<(u64, String)>,
     is_complete: bool,
+    /// Whether the store has denied the read of the hint, which may therefore exist.
+    hides_hint: bool,
 }
 
 impl Listing {
@@ -42,15 +47,18 @@ impl Listing {
         Ok(Listing {
             versions,
             is_complete: true,
+            hides_hint: false,
         })
     }
 
     fn from_hint(storage: &Storage, table: &str) -> Result<Listing> {
         let mut versions = Vec::new();
-        'numbers: for number in hint(storage, table)?.unwrap_or(0).max(1)..=u64::MAX {
+        let hint = hint(storage, table);
+        let hides_hint = hint.as_ref().is_err_and(is_access_denied);
+        'numbers: for number in or_missing(hint)?.unwrap_or(0).max(1)..=u64::MAX {
             for codec in ["", ".gz"] {
                 let location = path(table, &format!("v{number}{codec}.metadata.json"));
-                if storage.exists(&location)? {
+                if or_missing(storage.exists(&location))? {
                     versions.push((number, location));
                     continue 'numbers;
                 }
@@ -60,6 +68,7 @@ impl Listing {
         Ok(Listing {
             versions,
             is_complete: false,
+            hides_hint,
         })
     }
 
@@ -79,6 +88,13 @@ fn number(location: &str) -> Option<u64> {
     stem.trim_end_matches(".gz").parse().ok()
 }
 
+fn or_missing<T: Default>(read: Result<T>) -> Result<T> {
+    match read {
+        Err(error) if is_access_denied(&error) => Ok(T::default()),
+        read => read,
+    }
+}
+
 /// A writer replaces an invalid hint like a missing one.
 fn hint(storage: &Storage, table: &str) -> Result<Option<u64>> {
     let bytes = storage.find(&path(table, HINT))?;
@@ -87,7 +103,7 @@ fn hint(storage: &Storage, table: &str) -> Result<Option<u64>> {
 
 pub(super) fn load(storage: &Storage, name: &str) -> Result<Option<Version>> {
     let table = storage.location_of(name);
-    let hint = hint(storage, &table)?.unwrap_or(0);
+    let hint = or_missing(hint(storage, &table))?.unwrap_or(0);
     let mut listing = Listing::of(storage, &table)?;
     if listing.latest() < hint {
         let location = path(&table, &format!("v{hint}.metadata.json"));
@@ -116,7 +132,9 @@ pub(super) fn load(storage: &Storage, name: &str) -> Result<Option<Version>> {
 }
 
 pub(super) fn create(storage: &Storage, metadata: Metadata) -> Result<Version> {
-    write(storage, 1, metadata)
+    let first = path(&metadata.location, "v1.metadata.json");
+    // A client that may not read finds no table, and must learn that cause.
+    write(storage, 1, metadata).or_else(|error| storage.exists(&first).and(Err(error)))
 }
 
 pub(super) fn commit(
@@ -163,7 +181,8 @@ fn write(storage: &Storage, number: u64, metadata: Metadata) -> Result<Version> 
 }
 
 pub(super) fn is_visible(storage: &Storage, version: &Version) -> Result<bool> {
-    Ok(number(&version.location) <= hint(storage, &version.metadata.location)?)
+    let hint = or_missing(hint(storage, &version.metadata.location))?;
+    Ok(number(&version.location) <= hint)
 }
 
 /// Points the hint at the latest version, deletes old ones, and returns its number.
@@ -177,7 +196,7 @@ pub(super) fn update_hint(storage: &Storage, metadata: &Metadata) -> Result<u64>
             break listing;
         }
         let checksum = path(table, HINT_CHECKSUM);
-        if storage.exists(&checksum)? {
+        if or_missing(storage.exists(&checksum))? {
             match storage.delete(&checksum) {
                 // Hadoop lists the directory if the hint is unreadable.
                 Err(Error::Denied(_)) => {}
@@ -185,7 +204,10 @@ pub(super) fn update_hint(storage: &Storage, metadata: &Metadata) -> Result<u64>
             }
         }
         written = listing.latest();
-        storage.write(&path(table, HINT), written.to_string().into())?;
+        match listing.hides_hint {
+            true => storage.create(&path(table, HINT), written.to_string().into())?,
+            false => storage.write(&path(table, HINT), written.to_string().into())?,
+        }
     };
     let retained = Settings::of(&metadata.properties)?.previous_versions as u64;
     if listing.is_complete {
