@@ -205,12 +205,14 @@ impl Session {
                 let relations = sources::relations(task, catalog, &select.sources).await?;
                 let mut plan = plan_push(&self.resources.state()?, select, &relations)?;
                 plan.options.on_error = on_error;
-                stale::warn(task, catalog, &relations).await?;
+                // A push query gets the missing rows once the failed query continues.
+                stale::check(task, catalog, &relations, OnError::Log).await?;
                 push::run(task, catalog, &plan, start).await
             }
             Statement::Select(select) => {
                 let sources = sources::resolve_all(task, catalog, &select.sources).await?;
-                stale::warn(task, catalog, sources.iter().map(|it| &it.relation)).await?;
+                let relations = sources.iter().map(|it| &it.relation);
+                stale::check(task, catalog, relations, on_error).await?;
                 ad_hoc::run(task, select, sources, on_error).await
             }
             Statement::Declare(_)

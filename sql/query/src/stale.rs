@@ -3,16 +3,17 @@
 
 use std::collections::BTreeSet;
 
-use ottla_sql_dialect::{Catalog, Query, Relation};
+use ottla_sql_dialect::{Catalog, OnError, Query, Relation};
 
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::task::Task;
 
-/// Warns of each relation that stems from a failed query.
-pub(crate) async fn warn<'a>(
+/// Fails if a relation stems from a failed query, or only warns if `on_error` accepts missing rows.
+pub(crate) async fn check<'a>(
     task: &Task,
     catalog: &Catalog,
     relations: impl IntoIterator<Item = &'a Relation>,
+    on_error: OnError,
 ) -> Result {
     let mut derived: Vec<&Relation> = relations.into_iter().collect();
     derived.retain(|it| catalog.writers_of(&it.topic).next().is_some());
@@ -34,6 +35,11 @@ pub(crate) async fn warn<'a>(
     let warnings: BTreeSet<String> = problems
         .map(|it| format!("{it}: SHOW QUERIES has the reason"))
         .collect();
+    if let (Some(first), OnError::Auto | OnError::Fail) = (warnings.first(), on_error) {
+        return Err(Error::failed(format!(
+            "{first}; to read the stale rows, SET 'on_error' = 'log'"
+        )));
+    }
     task.warn(warnings).await
 }
 

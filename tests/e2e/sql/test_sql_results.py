@@ -31,7 +31,8 @@ def on(topic: str, more: str = "") -> str:
 
 def await_rows(http: Http, select: str, expected: list[list[Any]]) -> None:
     try:
-        wait_until(lambda: http.run(select) == expected, f"the rows of {select}", 60, 0.1)
+        # A read fails until a failed query runs again.
+        wait_until(lambda: "is stale" not in str(http.lines(select)) and http.run(select) == expected, f"the rows of {select}", 60, 0.1)
     except AssertionError as error:
         error.add_note(f"it has {http.run(select)}, and the queries are {http.queries()}")
         raise
@@ -85,8 +86,11 @@ def test_results_of_a_failed_query_are_reported_as_stale_until_its_advice_is_fol
     append(broker, name, [{"g": "a", "x": 1.5}])
     assert "for another type, TERMINATE all queries" in http.await_status("T", state="failed")["last_error"]
     http.await_status("U", state="running", last_error="table T is stale, because query T has failed")
-    for select, table in ("* FROM t", "T"), ("* FROM u WHERE g = 'a'", "U"), ("* FROM u EMIT CHANGES LIMIT 1", "U"):
-        assert f"warning: table {table} is stale, because query T has failed" in service.sql.run(f"SELECT {select}").stderr
+    for select, table in ("* FROM t", "T"), ("* FROM u WHERE g = 'a'", "U"):
+        stale = f"table {table} is stale, because query T has failed"
+        assert stale in service.sql.run(f"SELECT {select}", code=1).stderr
+        assert f"warning: {stale}" in service.sql.run(f"SET 'on_error' = 'log'; SELECT {select}").stderr
+    assert "warning: table U is stale" in service.sql.run("SELECT * FROM u EMIT CHANGES LIMIT 1").stderr
 
     http.run(f"TERMINATE t; TERMINATE u; {script('DOUBLE', ', RESET=true')}")
     await_rows(http, "SELECT * FROM u", [["a", 2.5]])
