@@ -380,6 +380,17 @@ impl Dataflow {
         self.merge.output_time(emitted_ms, &self.delay, disorder)
     }
 
+    /// The greatest time by which a row from a fast clock has been ahead of its stream, or 0.
+    pub fn clock_lead_ms(&self) -> i64 {
+        self.merge.clock_lead_ms()
+    }
+
+    /// Takes the result of [`Dataflow::clock_lead_ms`] in an earlier run, before the first step. In
+    /// the records that exist by now, the watermark trails the rows by that much.
+    pub fn set_clock_lead(&mut self, lead_ms: i64) {
+        self.merge.set_clock_lead(lead_ms);
+    }
+
     /// Whether the watermark affects the query's own results.
     pub fn needs_watermark(&self) -> bool {
         self.merge.rules.iter().any(|it| it.needs_time)

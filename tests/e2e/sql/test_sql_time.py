@@ -123,6 +123,32 @@ def test_worker_writes_headers_and_rows_from_the_future(service: Service, broker
     assert worker.http.run(f"SELECT count(*) FROM s; SELECT count(*) FROM `{name}`") == [[3], [4]]
 
 
+def test_reset_keeps_the_rows_that_follow_one_from_a_fast_clock(service: Service, broker: Broker, name: str) -> None:
+    def script(more: str = "") -> str:
+        return f"""CREATE OR REPLACE STREAM s (n INT) WITH (KAFKA_TOPIC='{name}', {JSON});
+            CREATE OR REPLACE STREAM copy WITH (KAFKA_TOPIC='{name}-copy'{more}) AS SELECT * FROM s;
+            CREATE OR REPLACE TABLE counts WITH (KAFKA_TOPIC='{name}-out') AS
+            SELECT n, count(*) AS c FROM copy WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS) GROUP BY n;
+            CREATE OR REPLACE TABLE direct WITH (KAFKA_TOPIC='{name}-direct'{more}) AS
+            SELECT n, count(*) AS c FROM s WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS) GROUP BY n"""
+
+    def await_all_rows() -> None:
+        for table in ("counts", "direct"):
+            wait_until(lambda table=table: http.run(f"SELECT sum(c) FROM {table}") == [[4]], f"all rows in {table}", 60, 0.2)
+
+    fill(broker, name)
+    http = service.worker().http
+    http.run(script())
+    for query in ("COPY", "COUNTS", "DIRECT"):
+        http.await_status(query, state="running")
+    now = int(time.time() * 1000)
+    append(broker, name, [record({"n": 1}, timestamp=now + it) for it in (-9000, 12_000, -8000, -7000)])
+    await_all_rows()
+    time.sleep(max(0, now / 1000 + 12 - time.time()))
+    http.run(script(", RESET=true"))
+    await_all_rows()
+
+
 def start_chain(service: Service, broker: Broker, name: str) -> str:
     """Creates COPY, and COUNTS over it. Returns the query of COUNTS."""
     count = "SELECT n, count(*) AS c FROM copy WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 0 SECONDS) GROUP BY n EMIT FINAL"

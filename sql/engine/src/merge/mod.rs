@@ -8,6 +8,7 @@
 //! the last one that a [`Mark`] declares complete, and that no writer's promise puts in doubt.
 
 mod activity;
+mod backlog;
 mod clock;
 mod columns;
 mod hold;
@@ -61,6 +62,8 @@ pub(crate) struct Merge {
     /// The memory for the rows that all partitions together sort.
     sort_bytes: usize,
     clock: Clock,
+    /// The lead of fast clocks that earlier runs have seen.
+    lead_ms: i64,
     /// The partition for whose held rows the last step has waited.
     pub(crate) awaited: Option<PartitionId>,
 }
@@ -113,6 +116,7 @@ impl Merge {
             forgotten: Vec::new(),
             load: load.filter(|_| has_stream),
             sort_bytes: limits.held_bytes(),
+            lead_ms: 0,
             awaited: None,
         }
     }
@@ -125,7 +129,10 @@ impl Merge {
     pub(crate) fn add(&mut self, id: PartitionId) -> usize {
         self.find(id).unwrap_or_else(|index| {
             let rules = self.rules[id.source];
-            let partition = Partition::new(id, rules, rules.is_stream || self.load.is_none());
+            let mut partition = Partition::new(id, rules, rules.is_stream || self.load.is_none());
+            if rules.is_stream {
+                partition.backlog.lead_ms = self.lead_ms;
+            }
             self.partitions.insert(index, partition);
             index
         })
@@ -264,6 +271,18 @@ impl Merge {
             is_caught_up: counted().all(is_caught_up),
             is_quiet: clock.is_quiet && holds_no_rows && has_quiet_writers,
             now_ms: clock.now_ms,
+        }
+    }
+
+    pub(crate) fn clock_lead_ms(&self) -> i64 {
+        let leads = self.partitions.iter().map(|it| it.backlog.lead_ms);
+        leads.fold(self.lead_ms, i64::max)
+    }
+
+    pub(crate) fn set_clock_lead(&mut self, lead_ms: i64) {
+        self.lead_ms = lead_ms.max(0);
+        for partition in self.partitions.iter_mut().filter(|it| it.rules.is_stream) {
+            partition.backlog.lead_ms = self.lead_ms;
         }
     }
 

@@ -9,6 +9,7 @@ use datafusion::arrow::compute::filter_record_batch;
 use ottla_sql_dialect::DELAY_MS;
 
 use super::activity::{Activity, SKEW_MS};
+use super::backlog::Backlog;
 use super::columns::{offsets, times, tombstones};
 use super::hold::Hold;
 use super::progress::Progress;
@@ -57,6 +58,7 @@ pub(super) struct Partition {
     /// Whether its unread records cannot be fetched now, and the merge continues without them.
     is_passed_over: bool,
     pub(super) activity: Activity,
+    pub(super) backlog: Backlog,
     pub(super) hold: Hold,
 }
 
@@ -94,6 +96,7 @@ impl Partition {
             was_complete: false,
             is_passed_over: false,
             activity: Activity::default(),
+            backlog: Backlog::default(),
             hold: Hold::new(),
         }
     }
@@ -373,7 +376,7 @@ impl Partition {
         let greatest_ms = self.progress.greatest_ms;
         match self.queue.front() {
             Some(run) if looks_ahead && self.counts(run) => {
-                greatest_ms.max(run.chunk.times[run.row])
+                greatest_ms.max(run.chunk.times[run.row] - self.trail_ms(run))
             }
             _ => greatest_ms,
         }
@@ -384,6 +387,14 @@ impl Partition {
     fn counts(&self, Run { chunk, row, .. }: &Run) -> bool {
         let is_null_value = self.rules.is_stream && chunk.tombstones.value(*row);
         !is_null_value && 0 <= chunk.times[*row] && !chunk.is_early(*row)
+    }
+
+    /// The time by which the watermark must trail the next row of a run.
+    fn trail_ms(&self, run: &Run) -> i64 {
+        match Some(run.offset()) < self.first_end {
+            true => self.backlog.lead_ms,
+            false => 0,
+        }
     }
 
     fn has_read(&self, end: Option<i64>) -> bool {
@@ -460,12 +471,16 @@ impl Partition {
         let run = self.queue.front().expect("the head is a row");
         let (time, read_ms) = (run.chunk.times[run.row], run.chunk.read_ms);
         if self.counts(run) {
-            self.progress.greatest_ms = self.progress.greatest_ms.max(time);
+            let counted_ms = self.backlog.on_row(time, self.trail_ms(run));
+            self.progress.greatest_ms = self.progress.greatest_ms.max(counted_ms);
             self.activity.on_punctual_row();
         } else {
             self.activity.on_uncounted_record(read_ms);
             if run.chunk.is_early(run.row) && time <= read_ms.saturating_add(MAX_FUTURE_MS) {
                 self.activity.on_early_row(time);
+                if self.rules.is_stream {
+                    (self.backlog).on_early_row(time, self.progress.greatest_ms, read_ms);
+                }
             }
         }
         if let Some(covered) = run.covered() {
@@ -482,6 +497,9 @@ impl Partition {
             self.progress.catch_up(None);
         }
         let next = self.progress.offset;
+        if self.first_end <= next {
+            self.progress.greatest_ms = self.progress.greatest_ms.max(self.backlog.finish());
+        }
         while let Some((offset, reason)) = self.undecodable.pop_front_if(|it| Some(it.0) < next) {
             bad_rows.push(self.report(offset, reason));
         }

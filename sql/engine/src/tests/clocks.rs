@@ -64,6 +64,29 @@ fn fast_clock_makes_no_punctual_row_late() {
 }
 
 #[test]
+fn replay_with_the_lead_of_a_live_run_makes_no_row_late() {
+    let times = [NOW_MS, FAST_MS, NOW_MS + 500, NOW_MS + 2000];
+    let mut live = Run::new(COUNT);
+    let mut rows = Vec::new();
+    for time_ms in times {
+        live.now_ms = time_ms.min(NOW_MS + 2000);
+        rows.extend(send_at(&mut live, "s", time_ms));
+    }
+    rows.extend(live.finish());
+    let replay = |lead_ms| {
+        let mut run = Run::without_partitions(plan(COUNT), Limits::default());
+        run.now_ms = FAST_MS + 60_000;
+        run.flow.set_clock_lead(lead_ms);
+        let records = times.map(|it| format!("{it} a 1"));
+        run.push(run.id("s", 0), 0, &records, 4);
+        (run.commit(), run.bad_rows.len())
+    };
+    assert_eq!(replay(0).1, 2);
+    // At the end of the backlog, only the last row's window is open.
+    assert_eq!(replay(live.flow.clock_lead_ms()), (rows[..2].to_vec(), 0));
+}
+
+#[test]
 fn window_of_an_early_row_closes_after_the_wall_clock_has_passed_it() {
     let mut run = with_timeout(COUNT);
     send_at(&mut run, "s", FAST_MS);

@@ -368,6 +368,8 @@ impl<'a> Processor<'a> {
         let started = Instant::now();
         let checkpoint = self.query.state.dataflow.checkpoint()?;
         self.emit(checkpoint.output).await?;
+        let lead_ms = self.query.state.dataflow.clock_lead_ms();
+        self.query.progress.clock_lead_ms = (0 < lead_ms).then_some(lead_ms);
         // The passing of time alone causes no commit.
         if !checkpoint.entries.is_empty()
             || self.stored_progress.as_ref() != Some(&self.query.progress)
