@@ -1,7 +1,8 @@
 //! A table outlives the records of its topic, so a field's new type needs the values of old rows
 //! without their records. This module converts a stored value as a decoder would have read it.
 //!
-//! It never rounds. A number's spelling is not stored, so `1.50` becomes the string `1.5`.
+//! It never rounds. A number's spelling is not stored, so `1.50` becomes the string `1.5`, which
+//! the sink corrects while the record exists.
 
 use datafusion::arrow::array::{Array, ArrayRef};
 use ottla_sql_dialect::SqlType;

@@ -85,7 +85,7 @@ fn leaf<'a>(of: &'a mut SqlType, path: &[String]) -> Option<&'a mut SqlType> {
     }
 }
 
-/// Makes a sampled relation use the Avro defaults that it would have if it had followed the subject
+/// Makes a relation use the Avro defaults that it would have if it had followed the subject
 /// from its first version. It blocks while it requests the schemas.
 pub fn keep_first_defaults(relation: &mut Relation, schemas: &Schemas) -> Result<()> {
     let layout = Layout::new(relation, Part::Value)?;
@@ -369,7 +369,7 @@ impl Follower {
                 let remedy = match it {
                     Conflict::Type { .. } => CHOOSE_A_TYPE,
                     Conflict::Crowded(_) => KEEP_THE_TEXT,
-                    Conflict::Key(_) | Conflict::Reused(_) => START_ANOTHER_TABLE,
+                    Conflict::Key(_) => START_ANOTHER_TABLE,
                 };
                 Some(self.conflict(
                     record,
@@ -532,10 +532,8 @@ impl Follower {
         }
         let mut reader = Reader::new(&self.schemas, &layout).map_err(Error::new)?;
         let writer = self.schemas.find(id)?.map_err(Error::new)?;
-        let mut alignment = reader.align(&writer, message, &mut found)?;
+        let alignment = reader.align(&writer, message, &mut found)?;
         let (mut relation, mut conflicts) = self.grow(part, &found, false)?;
-        alignment.reused.retain(|it| self.is_read(it));
-        conflicts.extend(alignment.reused.drain(..).map(Conflict::Reused));
         if part == Part::Value {
             self.record_history(&mut relation.value_schema, id, alignment, &mut reader)?;
         }

@@ -31,8 +31,6 @@ pub(crate) enum Conflict {
     Key(String),
     /// An object has too many fields with this one.
     Crowded(String),
-    /// A new field has the name of a column that follows a renamed one.
-    Reused(String),
 }
 
 impl fmt::Display for Conflict {
@@ -47,9 +45,6 @@ impl fmt::Display for Conflict {
                 "the field {path} has the type {found}, which its column of type {column} cannot hold"
             ),
             Conflict::Key(path) => write!(f, "the key has the new field {path}"),
-            Conflict::Reused(path) => {
-                write!(f, "the new field {path} has the former name of another")
-            }
             Conflict::Crowded(path) => write!(
                 f,
                 "{path} reaches the limit of {MAX_COLUMNS} fields in one object"

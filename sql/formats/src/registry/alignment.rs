@@ -21,15 +21,13 @@ pub struct Alignment {
     pub aliased: Vec<(String, String)>,
     /// The fields that fill no column.
     pub added: Vec<Added>,
-    /// The writer's name for each new Protobuf field whose column cannot have it.
+    /// The writer's name for each new field whose column cannot have it.
     pub displaced: Vec<(String, String)>,
-    /// The new Avro fields that have the former name of a renamed field.
-    pub reused: Vec<String>,
 }
 
 pub struct Added {
     pub path: String,
-    /// The writer's names from the top down.
+    /// The writer's names from the top down, with their numbers.
     names: Vec<String>,
     sql_type: SqlType,
 }
@@ -82,24 +80,18 @@ impl Alignment {
     ) {
         let members = record.members.iter().zip(&record.numbers);
         for (((_, targets), number), (name, sql_type)) in members.zip(found) {
-            let names = [names, std::slice::from_ref(name)].concat();
+            let unique = number.map_or_else(|| name.clone(), |it| numbered_column(name, it));
+            let names = [names, std::slice::from_ref(&unique)].concat();
             // Release 0.4.0 has added a column for each name of a field.
             let own_index = columns.iter().position(|it| it.0 == *name);
             let is_own = |(index, _): &&(usize, Plan)| Some(*index) == own_index;
             let Some((index, plan)) = targets.iter().find(is_own).or(targets.first()) else {
-                if let Some(number) = number.filter(|_| own_index.is_some()) {
-                    let column = numbered_column(name, number);
-                    let written = std::mem::replace(name, column);
+                if number.is_some() && own_index.is_some() {
+                    let written = std::mem::replace(name, unique);
                     self.displaced.push((format!("{prefix}{name}"), written));
-                    continue;
-                }
-                let path = format!("{prefix}{name}");
-                let mut filled = record.members.iter().flat_map(|(_, targets)| targets);
-                if filled.any(|it| is_own(&it)) {
-                    self.reused.push(path.clone());
                 }
                 self.added.push(Added {
-                    path,
+                    path: format!("{prefix}{name}"),
                     names,
                     sql_type: sql_type.clone(),
                 });

@@ -6,6 +6,7 @@
 
 use ottla_sql_dialect::SqlType;
 
+use super::lineage::Lineages;
 use super::resolve::{Defaults, Known, Resolver, default_json};
 use super::shape::{Field, Shape};
 
@@ -31,17 +32,21 @@ fn members(of: &SqlType) -> &[(String, SqlType)] {
 impl<'a> FieldVersions<'a> {
     /// Follows a field back through its aliases. `parents` are its record's versions, newest first.
     pub fn of(parents: impl IntoIterator<Item = &'a Shape>, name: &str) -> Self {
+        let parents = Vec::from_iter(parents.into_iter().map(enclosed));
+        let versions = Vec::from_iter(parents.iter().map(|it| it.fields()));
+        if let Some(lineages) = Lineages::with_reused_name(&versions)
+            && let Some(&lineage) = lineages.candidates(name).last()
+        {
+            return FieldVersions(lineages.fields(lineage));
+        }
         let mut found: Vec<&Field> = Vec::new();
         let mut names = vec![name];
-        for parent in parents.into_iter().map(enclosed) {
+        for parent in parents {
             let Some(field) = names.iter().find_map(|it| parent.field(it)) else {
                 continue;
             };
             found.push(field);
-            // In older versions, a sibling's alias is the name of that sibling.
-            let mut siblings = parent.fields().iter().filter(|it| it.name != field.name);
-            let is_reused = siblings.any(|it| it.aliases.contains(&field.name));
-            names = field.names().skip(usize::from(is_reused)).collect();
+            names = field.names().collect();
         }
         FieldVersions(found)
     }

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use ottla_sql_dialect::{ProtobufFields, SqlType};
 
+use super::lineage::Lineages;
 use super::renumbering::{is_debeziums, is_renumbered, may_be_renumbered};
 use super::shape::{Field, Presence, Record};
 use crate::layout::find_column;
@@ -26,13 +27,23 @@ pub struct Versions<'a> {
     /// All versions, newest first. One that the subject lacks was deleted, and so counts as old.
     timeline: Vec<&'a Record>,
     rule: Option<ProtobufFields>,
+    /// They take precedence for the Avro fields that share a name.
+    lineages: Option<Lineages<'a>>,
 }
 
 type Columns = [(String, SqlType)];
 
-/// The column for a Protobuf field whose name another field's column has.
+/// The column for a field whose name another field's column has.
 pub fn numbered_column(name: &str, number: u32) -> String {
     format!("{name}#{number}")
+}
+
+/// The inverse of [`numbered_column`], for any column.
+pub fn split_number(column: &str) -> (&str, Option<u32>) {
+    match column.rsplit_once('#').map(|(name, it)| (name, it.parse())) {
+        Some((name, Ok(number))) => (name, Some(number)),
+        _ => (column, None),
+    }
 }
 
 impl<'a> Versions<'a> {
@@ -51,7 +62,40 @@ impl<'a> Versions<'a> {
             others,
             rule: rule.or(is_debeziums(writer).then_some(ProtobufFields::Name)),
             timeline,
+            lineages: None,
         }
+    }
+
+    /// Tells the Avro fields apart that have had the same name. Without the subject's versions, it
+    /// is unknown which of them is older.
+    pub fn trace_lineages(&mut self) {
+        if !self.others.is_empty() {
+            let versions = Vec::from_iter(self.timeline.iter().map(|it| &it.fields[..]));
+            self.lineages = Lineages::with_reused_name(&versions);
+        }
+    }
+
+    /// Whether the writer and the declaration have other fields. One may then have taken the name
+    /// of another.
+    pub fn has_other_names(&self) -> bool {
+        self.declared
+            .is_some_and(|it| !names(it).eq(names(self.writer)))
+    }
+
+    /// For each of the writer's fields, the number for [`numbered_column`].
+    pub fn numbers(&self) -> Vec<Option<u32>> {
+        let fields = self.writer.fields.iter();
+        let Some(lineages) = &self.lineages else {
+            return fields.map(|it| it.number).collect();
+        };
+        let written = lineages.of_version(self.position(self.writer));
+        let number = |(field, lineage): (&Field, &usize)| lineages.number(*lineage, &field.name);
+        fields.zip(written).map(number).collect()
+    }
+
+    fn position(&self, version: &Record) -> usize {
+        let position = self.timeline.iter().position(|it| *it == version);
+        position.expect("the timeline has every version")
     }
 
     /// Whether the writer and the declaration disagree about a Protobuf number. The versions
@@ -93,7 +137,7 @@ impl<'a> Versions<'a> {
         let declared: BTreeSet<usize> = declared.collect();
         let mut lost = BTreeSet::new();
         let direct = columns.iter().map(|(column, _)| {
-            if let Some(Ok(number)) = column.rsplit_once('#').map(|(_, it)| it.parse()) {
+            if let (_, Some(number)) = split_number(column) {
                 let mut fields = self.writer.fields.iter();
                 return fields.position(|it| it.number == Some(number));
             }
@@ -127,7 +171,37 @@ impl<'a> Versions<'a> {
                     .find(|it| !is_taken(it));
             }
         }
+        if let Some(lineages) = &self.lineages {
+            let written = lineages.of_version(self.position(self.writer));
+            for (source, lineage) in sources.iter_mut().zip(self.lineages_of(columns, lineages)) {
+                if let Some(lineage) = lineage.filter(|it| lineages.shares_name(*it)) {
+                    *source = written.iter().position(|it| *it == lineage);
+                }
+            }
+        }
         sources
+    }
+
+    /// A column that the declaration's schema lacks was added for the first holder of its name that
+    /// had no column.
+    fn lineages_of(&self, columns: &Columns, lineages: &Lineages<'_>) -> Vec<Option<usize>> {
+        let declared = |column: &str| {
+            let record = self.declared?;
+            let position = find_column(names(record), columns, column)?;
+            Some(lineages.of_version(self.position(record))[position])
+        };
+        let certain = |(column, _): &(String, SqlType)| match lineages.candidates(column) {
+            [only] => Some(*only),
+            _ => declared(column),
+        };
+        let mut found = Vec::from_iter(columns.iter().map(certain));
+        for (index, (column, _)) in columns.iter().enumerate() {
+            if found[index].is_none() {
+                let mut candidates = lineages.candidates(column).iter().copied();
+                found[index] = candidates.find(|it| !found.contains(&Some(*it)));
+            }
+        }
+        found
     }
 
     /// The column's field in the declaration's schema.
@@ -250,10 +324,7 @@ impl<'a> Versions<'a> {
         if holder.is_some_and(|it| it.name == field.name) {
             return true;
         }
-        let mut ends = [record, target].map(|version| {
-            let position = self.timeline.iter().position(|it| *it == version);
-            position.expect("the timeline has every version")
-        });
+        let mut ends = [record, target].map(|it| self.position(it));
         ends.sort_unstable();
         let [newer, older] = ends;
         let mut between = self.timeline[newer..older].iter();

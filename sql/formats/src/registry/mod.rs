@@ -2,8 +2,8 @@
 //!
 //! `avro`, `protobuf` and `json_schema` convert schemas to a `shape`, and `choose` finds or
 //! generates the schema for writing. Records pass through the schema client's `Value`, which `read`
-//! and `write` convert. `resolve` and `identity` decide which of a record's fields fills a column.
-//! `alignment` reports the renamed and added ones.
+//! and `write` convert. `resolve`, `identity` and `lineage` decide which of a record's fields fills
+//! a column. `alignment` reports the renamed and added ones.
 //! `logical` and `connect_json` add the types of Kafka Connect.
 
 mod alignment;
@@ -14,6 +14,7 @@ mod defaults;
 mod identity;
 mod json_schema;
 mod language;
+mod lineage;
 mod logical;
 mod plan;
 mod proto_file;

@@ -44,7 +44,7 @@ pub type Symbols = Arc<[(i32, String)]>;
 pub struct RecordPlan {
     /// The writer's fields in their order, each with the columns that it fills.
     pub members: Vec<(String, Vec<(usize, Plan)>)>,
-    /// The Protobuf number of each of those fields.
+    /// The Protobuf number of each of those fields, or its place among the Avro fields with its name.
     pub numbers: Vec<Option<u32>>,
     /// The columns that the writer lacks, and that have a default.
     pub defaults: Vec<(usize, Value, Plan)>,

@@ -188,6 +188,7 @@ impl Planner {
         let declared = declared.transpose()?;
         let mut resolver = Resolver::new(language == Language::Protobuf);
         resolver.fields = (self.layout.schema.stated.fields).or(self.layout.schema.default_fields);
+        resolver.has_origin = declared.is_some();
         resolver.defaults.clone_from(&self.layout.schema.defaults);
         resolver.prefix = prefix(&self.layout);
         let mut others = Vec::new();

@@ -34,6 +34,9 @@ pub struct Resolver {
     is_protobuf: bool,
     /// Whether the subject's versions might have changed a plan.
     pub needs_history: bool,
+    /// Whether the declaration's schema is known. Otherwise, a column stands for any field with its
+    /// name.
+    pub has_origin: bool,
     /// The identity of Protobuf fields, if it is known.
     pub fields: Option<ProtobufFields>,
     /// A Protobuf message and a column whose field depends on that.
@@ -79,6 +82,7 @@ impl Resolver {
         Resolver {
             is_protobuf,
             needs_history: false,
+            has_origin: false,
             fields: None,
             ambiguous: None,
             defaults: Defaults::new(),
@@ -234,7 +238,12 @@ impl Resolver {
         let is_protobuf = self.is_protobuf;
         let same = |it| same_record(it, writer, is_protobuf);
         let others = known.others.iter().copied().filter_map(same).collect();
-        let versions = Versions::new(writer, known.declared.and_then(same), others, self.fields);
+        let declared = known.declared.and_then(same);
+        let mut versions = Versions::new(writer, declared, others, self.fields);
+        if !is_protobuf && self.has_origin {
+            versions.trace_lineages();
+            self.needs_history |= declared.is_none() || versions.has_other_names();
+        }
         if let Some(column) = versions.ambiguous(columns) {
             self.ambiguous = Some((writer.name.clone(), column.to_owned()));
         }
@@ -242,7 +251,7 @@ impl Resolver {
         let members = writer.fields.iter().map(|it| (it.name.clone(), Vec::new()));
         let mut plan = RecordPlan {
             members: members.collect(),
-            numbers: writer.fields.iter().map(|it| it.number).collect(),
+            numbers: versions.numbers(),
             defaults: Vec::new(),
         };
         for (index, source) in versions.sources(columns).into_iter().enumerate() {
@@ -265,6 +274,9 @@ impl Resolver {
             let steps = self.within(name, |it| it.value(column, &field.shape, &known));
             plan.members[source].1.push((index, steps));
         }
+        // One of two columns for an Avro field may stand for a later field with its alias as name.
+        let fills_several = plan.members.iter().any(|(_, targets)| 1 < targets.len());
+        self.needs_history |= !is_protobuf && self.has_origin && fills_several;
         // A column that goes by name may have taken the wrong one of two fields with that name.
         let is_undeclared = |(name, _): &(String, SqlType)| versions.own(columns, name).is_none();
         self.needs_history |= known.declared.is_some()

@@ -122,6 +122,30 @@ fn protobuf_numbers_beat_swapped_and_reused_names() {
 }
 
 #[test]
+fn avro_field_that_takes_a_former_name_is_another_field() {
+    let total = r#"{"name":"total","type":"int"}"#;
+    let aliased = r#"{"name":"amount","aliases":["total"],"type":"int"}"#;
+    let sum = r#"{"name":"amount","type":"int"},{"name":"sum","aliases":["total"],"type":"int"}"#;
+    for amount in [aliased, r#"{"name":"amount","type":"int"}"#] {
+        let subject = Subject::new(
+            "AVRO",
+            &[
+                (total, r#"{"total":1}"#),
+                (aliased, r#"{"amount":2}"#),
+                (&format!("{amount},{total}"), r#"{"amount":3,"total":30}"#),
+                (sum, r#"{"amount":4,"sum":40}"#),
+            ],
+        );
+        let both = ["[1,null]", "[2,null]", "[3,30]", "[4,40]"];
+        assert_eq!(subject.rows(1, ""), ["[1]", "[2]", "[3]", "[4]"]);
+        assert_eq!(subject.rows(1, "total INT, `total#2` INT"), both);
+        assert_eq!(subject.rows(2, "amount INT, total INT"), both);
+        assert_eq!(subject.rows(3, ""), both);
+        assert_eq!(subject.rows(4, ""), both);
+    }
+}
+
+#[test]
 fn generated_messages_that_were_renumbered_match_by_name() {
     let schemas = Schemas::in_memory();
     for fields in [
