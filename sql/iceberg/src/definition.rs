@@ -16,7 +16,7 @@ use crate::mapping::Mapping;
 use crate::place;
 use crate::position::Position;
 use crate::rewrite::Rewrite;
-use crate::rows::{Backfill, Conversion, NameMapping, field_id};
+use crate::rows::{Backfill, Conversion, NameMapping, Restore, field_id};
 use crate::settings::{self, LOWER_CASE, MERGE_COLUMNS, Settings};
 use crate::snapshot::{self, Change};
 use crate::table::{Table, now_ms};
@@ -86,7 +86,12 @@ impl Definition {
     /// properties. It can take long, and passes its progress to `report`. Returns the notes for a user.
     ///
     /// The table's position is known, and no staged file waits for its publication.
-    pub fn adapt(&self, table: &mut Table, report: fn(&str)) -> Result<Vec<String>> {
+    pub fn adapt(
+        &self,
+        table: &mut Table,
+        restore: &Restore<'_>,
+        report: fn(&str),
+    ) -> Result<Vec<String>> {
         let metadata = table.metadata();
         let Evolved {
             columns,
@@ -102,6 +107,8 @@ impl Definition {
         if metadata.current_snapshot_id.is_some() && (is_switch || table.may_lack_rewrite()) {
             let rewrite = Rewrite {
                 conversion: &conversion,
+                restore,
+                written: &written,
                 bindings: &evolution.bindings,
                 predecessors,
                 is_switch,

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{Fields, Schema, SchemaRef};
 
 use crate::error::Result;
 use crate::format::{Bindings, Evolution};
-use crate::rows::{Conversion, Match, conform, field_id};
+use crate::rows::{Conversion, Match, conform, field_id, text_columns};
 
 /// The place of each of a writer's fields in one schema of a table.
 #[derive(Clone)]
@@ -18,6 +18,7 @@ pub struct Mapping {
     keys: Vec<String>,
     bindings: Bindings,
     splits: Vec<String>,
+    text_columns: Vec<usize>,
     /// For a writer of the past, whose fields have got other types since.
     conversion: Option<Conversion>,
 }
@@ -29,7 +30,9 @@ impl Mapping {
         evolution: Evolution,
         conversion: Option<Conversion>,
     ) -> Mapping {
+        let is_converted = |id| !evolution.predecessors.of_field(id).is_empty();
         Mapping {
+            text_columns: text_columns(table.fields(), is_converted),
             written: Arc::new(Schema::new(written)),
             table,
             keys: evolution.keys,
@@ -68,6 +71,11 @@ impl Mapping {
     /// A description of each field of which every column has only some values.
     pub fn split_fields(&self) -> &[String] {
         &self.splits
+    }
+
+    /// The indexes of the table's columns in which a conversion may have made a string.
+    pub fn text_columns(&self) -> &[usize] {
+        &self.text_columns
     }
 
     /// The table's columns that identify a row, or `None` if the writer only appends.

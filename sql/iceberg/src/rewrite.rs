@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use datafusion::arrow::array::UInt32Array;
 use datafusion::arrow::compute::take_record_batch;
-use datafusion::arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Schema, SchemaRef};
 
 use crate::error::{Error, Result};
 use crate::format::{Bindings, DataFile, Partition, Predecessors, Properties, Snapshot, Update};
 use crate::maintenance::remove_unused_deletes;
-use crate::rows::{Conversion, Match, conform, field_id};
+use crate::rows::{Conversion, Match, Restore, conform, field_id};
 use crate::scan::LiveFile;
 use crate::snapshot::{self, Change};
 use crate::split_writer::SplitWriter;
@@ -41,6 +41,9 @@ fn version(file: &LiveFile) -> Version {
 
 pub(crate) struct Rewrite<'a> {
     pub conversion: &'a Conversion,
+    pub restore: &'a Restore<'a>,
+    /// The writer's columns, with the ids of their places.
+    pub written: &'a Fields,
     pub bindings: &'a Bindings,
     pub predecessors: &'a Predecessors,
     /// False if the columns stay, and only a rollback or another engine may have added old files.
@@ -245,8 +248,12 @@ impl Rewrite<'_> {
         let partitioner = moves.then(|| table.partitioner()).transpose()?;
         let spec_id = partitioner.as_ref().map_or(file.spec_id, |it| it.spec_id());
         let mut writers = BTreeMap::<Partition, SplitWriter<'_>>::new();
+        let texts = (self.conversion).text_columns(schema.fields(), stored.fields());
         live.read(table, &self.to_read(&stored, &schema), &mut |rows, _| {
-            let rows = self.conversion.apply(&rows, &schema)?;
+            let mut rows = self.conversion.apply(&rows, &schema)?;
+            if !texts.is_empty() {
+                rows = (self.restore)(rows, self.written, &texts)?;
+            }
             let parts = match &partitioner {
                 None => vec![(file.partition.clone(), rows)],
                 Some(partitioner) => {

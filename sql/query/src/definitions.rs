@@ -4,7 +4,8 @@ use ottla_sql_dialect::{
     Catalog, Column, Declare, Format, Name, Persist, Relation, Role, StreamingPlan,
     plan_persistent, quote,
 };
-use ottla_sql_formats::{Sampler, declared_relation, needs_samples};
+use ottla_sql_formats::{Sampler, declared_relation, keep_first_defaults, needs_samples};
+use ottla_sql_sink::iceberg::keep_selected_defaults;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::sources;
@@ -38,28 +39,38 @@ pub(crate) async fn plan(
     statement: &Persist,
 ) -> Result<(Vec<Relation>, StreamingPlan)> {
     let names = &statement.select.sources;
-    let relations = match catalog.follows_schema(statement) && catalog.relation(&names[0]).is_none()
-    {
-        true => vec![followed_topic(task, catalog, statement).await?],
+    let follows_schema = catalog.follows_schema(statement);
+    let mut relations = match follows_schema {
+        true => vec![followed_source(task, catalog, statement).await?],
         false => fixed_sources(task, catalog, names).await?,
     };
     let plan = plan_persistent(&task.resources.state()?, statement, &relations, catalog)?;
+    if follows_schema {
+        keep_selected_defaults(&mut relations[0], &plan);
+    }
     Ok((relations, plan))
 }
 
-/// A replaced sink keeps its columns, because another sample could give other types.
-async fn followed_topic(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<Relation> {
+/// A replaced sink keeps its defaults. It keeps an undeclared topic's columns too, because another
+/// sample could give other types.
+async fn followed_source(task: &Task, catalog: &Catalog, statement: &Persist) -> Result<Relation> {
     let name = &statement.select.sources[0];
-    if !statement.reset
-        && let Some(previous) = catalog.query(&statement.name)
-        && let Some(source) = name.find(&previous.sources, |it| &it.name)
-    {
-        return Ok(source.clone());
+    let previous = catalog.query(&statement.name).filter(|_| !statement.reset);
+    let previous = previous.and_then(|it| name.find(&it.sources, |it| &it.name));
+    let mut source = match (catalog.relation(name), previous) {
+        (Some(declared), _) => declared.relation.clone(),
+        (None, Some(previous)) => previous.clone(),
+        (None, None) => sources::to_follow(task, name).await?.ok_or_else(|| {
+            name.error(format!(
+                "topic {name} has no record and no schema: write a record, or declare it"
+            ))
+        })?,
+    };
+    match previous {
+        Some(previous) => source.value_schema.defaults = previous.value_schema.defaults.clone(),
+        None => keep_first_defaults(&mut source, &task.schemas)?,
     }
-    let empty = format!("topic {name} has no record and no schema: write a record, or declare it");
-    Ok(sources::to_follow(task, name)
-        .await?
-        .ok_or_else(|| name.error(empty))?)
+    Ok(source)
 }
 
 async fn fixed_sources(task: &Task, catalog: &Catalog, names: &[Name]) -> Result<Vec<Relation>> {

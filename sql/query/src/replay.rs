@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Cluster;
 use crate::error::Result;
 use crate::feed::input_of;
-use crate::reader::{Reader, Run};
+use crate::reader::{Reader, Run, stored_offsets};
 use crate::resources::Resources;
 
 /// All that determines a query's results. Iceberg tables store it, so it must stay readable.
@@ -56,6 +56,26 @@ impl Replay {
             decoder: Decoder::new(&source.relation, Some(&source.needed), &schemas)?,
             dataflow,
         })
+    }
+
+    /// Like [`Replay::new`], for those of the `wanted` offsets that the topic has, if there are any.
+    pub async fn within(
+        cluster: &Cluster,
+        resources: &Resources,
+        plan: &StreamingPlan,
+        wanted: &[Range<i64>],
+    ) -> Result<Option<Replay>> {
+        let topic = cluster.topic_of(&plan.sources[0].relation).await?;
+        let mut ranges = stored_offsets(cluster, &topic).await?;
+        ranges.truncate(wanted.len());
+        for (range, wanted) in ranges.iter_mut().zip(wanted) {
+            let clamp = |offset: i64| offset.clamp(range.start, range.end);
+            *range = clamp(wanted.start)..clamp(wanted.end);
+        }
+        if ranges.iter().all(Range::is_empty) {
+            return Ok(None);
+        }
+        Replay::new(cluster, resources, plan, &ranges).map(Some)
     }
 
     /// The number of offsets that are left.

@@ -10,7 +10,7 @@ use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type};
 use ottla_sql_dialect::{ROW_OFFSET, ROW_PARTITION};
 use ottla_sql_iceberg::{Digest, Error, Mapping, Match, Result, conform, digests};
-use ottla_sql_sink::iceberg::{Unchanged, unchanged_values};
+use ottla_sql_sink::iceberg::{Unchanged, unchanged_values, without_spelling};
 
 use crate::comparison::{Origin, Row};
 
@@ -92,11 +92,12 @@ impl RowDigests {
             None => (positions.clone(), Unchanged::new()),
         };
         let identities = digests(identities.columns())?;
-        let compared: Vec<_> = self
-            .compared
-            .iter()
-            .map(|it| rows.column(*it).clone())
-            .collect();
+        let mut columns = rows.columns().to_vec();
+        // The table has its records' text, and an earlier query gives that of a converted value.
+        for &index in self.mapping.text_columns() {
+            columns[index] = without_spelling(&columns[index])?;
+        }
+        let compared = Vec::from_iter(self.compared.iter().map(|it| columns[*it].clone()));
         let contents = digests(&compared)?;
         let partitions = cast(positions.column(0), &DataType::Int32)?;
         let offsets = cast(positions.column(1), &DataType::Int64)?;
@@ -127,7 +128,7 @@ impl RowDigests {
         }
         if self.is_second_pass {
             for (slot, column) in self.with_placeholders.clone().into_iter().enumerate() {
-                let own = digests(&[rows.column(column).clone()])?;
+                let own = digests(&[columns[column].clone()])?;
                 let indexes = unchanged.get(&column).map_or(&[][..], Vec::as_slice);
                 for (index, (row, _)) in digested.iter_mut().enumerate() {
                     self.add_value(

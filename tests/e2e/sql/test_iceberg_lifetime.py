@@ -252,6 +252,32 @@ def test_sync_stops_if_another_engine_has_rewritten_unconverted_files(server: Br
     assert readers.values(lake.table, "price") == [(1,), (0.5,)]
 
 
+def test_conversion_to_a_string_gives_the_text_that_a_new_table_has(server: Broker, lake: Lake, readers: Readers) -> None:
+    fill(server, lake.topic, [b'{"price": 0.50}', b'{"price": 1.50, "items": [{"n": 2.0}], "tag": {"b": 1e1, "a": null}, "at": "2026-01-31T13:00:00+01:00"}',
+                              b'{"price": 2, "tag": {"a": true, "b": 1.0}}', record(None, "tombstone")])
+    lake.sync("--type", "at=TIMESTAMP")
+    expire_records(server, lake.topic, 1)
+    types = [flag for field in ("price", "items.n", "tag", "at") for flag in ("--type", f"{field}=STRING")]
+    lake.sync(*types)
+    lake.sync("--table", "late", *types)
+    old, new = (readers.duckdb(f"""SELECT price, items, tag, "at" FROM iceberg_scan('{it}') ORDER BY ROWOFFSET""") for it in (lake.table, lake.table.with_name("late")))
+    assert [it["price"] for it in old] == ["0.5", "1.50", "2", None]
+    assert old[1:] == new
+    assert "different" not in lake.verify()
+
+
+def test_conversion_to_a_string_keeps_another_engines_update(server: Broker, lake: Lake, readers: Readers) -> None:
+    fill(server, lake.topic, [b'{"price": 1.50}', b'{"price": 2.50}'])
+    lake.sync("--partition-by", "none")
+    readers.change(lake.table, """
+        old = table.scan().to_arrow()
+        table.overwrite(old.from_pylist([{**it, "price": min(it["price"], 2.25)} for it in old.to_pylist()], old.schema))
+    """)
+    lake.sync("--type", "price=STRING")
+    assert readers.values(lake.table, "price") == [("1.50",), ("2.25",)]
+    assert lake.verify(code=1)["different"] == 1
+
+
 def test_conversion_splits_a_large_file(server: Broker, lake: Lake, readers: Readers) -> None:
     fill(server, lake.topic, ids(range(9000)))
     lake.sync("--interval", "5m")
@@ -351,19 +377,45 @@ def test_record_without_a_field_gets_its_first_default_whenever_sync_has_started
 
 
 @pytest.mark.parametrize("aliases", [[], ["total"]], ids=["without-alias", "with-alias"])
-def test_new_avro_field_never_fills_the_column_that_had_its_name(server: Broker, lake: Lake, readers: Readers, aliases: list[str]) -> None:
+def test_new_avro_field_with_a_former_name_gets_its_own_column(server: Broker, lake: Lake, readers: Readers, aliases: list[str]) -> None:
     def order(*fields: dict[str, Any], **value: Any) -> bytes:
-        return avro(server, f"{lake.topic}-value", {"type": "record", "name": "Order", "fields": fields}, value)
+        # The registry would give an equal schema of another test the same id.
+        return avro(server, f"{lake.topic}-value", {"type": "record", "name": f"Reuse{len(aliases)}", "fields": fields}, value)
 
-    total = {"name": "total", "type": "int"}
     amount = {"name": "amount", "type": "int"}
-    fill(server, lake.topic, [order(total, total=1)])
+    fill(server, lake.topic, [old := order({"name": "total", "type": "int"}, total=1)])
     lake.sync()
-    append(server, lake.topic, [order({**amount, "aliases": ["total"]}, amount=2), order({**amount, "aliases": aliases}, total, amount=3, total=30)])
-    assert "the new field total has the former name of" in lake.sync(code=1)
-    assert readers.values(lake.table, "amount") == [(1,), (2,)]
-    lake.sync("--table", "other")
-    assert readers.values(lake.table.with_name("other"), "amount", "total")[-1] == (3, 30)
+    lake.sync("--table", "paused")
+    append(server, lake.topic, [renamed := order({**amount, "aliases": ["total"]}, amount=2)])
+    lake.sync()
+    lake.sync("--table", "second")
+    total = {"name": "total", "type": "string", "default": "none"}
+    append(server, lake.topic, [order({**amount, "aliases": aliases}, total, amount=3, total="all"), old, renamed])
+    without = [(1, "none"), (2, "none")]
+    for table in (lake.topic, "paused", "second", "late"):
+        lake.sync("--table", table)
+        assert readers.values(lake.table.with_name(table), "amount", "total") == [*without, (3, "all"), *without], table
+        assert lake.verify("--table", table) == {"equal": 5}, table
+
+
+@pytest.mark.parametrize("is_declared", [False, True], ids=["topic", "declared"])
+def test_sql_sink_gives_a_record_without_a_field_its_first_default(server: Broker, service: Service, lake: Lake, readers: Readers, is_declared: bool) -> None:
+    def order(*defaults: str) -> bytes:
+        fields = [{"name": "id", "type": "int"}, *({"name": "cur", "type": "string", "default": it} for it in defaults)]
+        return avro(server, f"{lake.topic}-value", {"type": "record", "name": "Sale", "fields": fields}, {"id": 1, "cur": "NOK"})
+
+    fill(server, lake.topic, [old := order(), order("EUR"), order("USD")])
+    worker = service.worker("--registry", registry_url(server), "--target", f"lake={lake.table.parent}", "--sink-roll-interval", "50ms")
+    if is_declared:
+        worker.http.run(f"CREATE STREAM `{lake.topic}` WITH (KAFKA_TOPIC='{lake.topic}', VALUE_FORMAT='AVRO')")
+    create = f"CREATE OR REPLACE SINK sales WITH (TARGET='lake', TABLE='{lake.topic}', TABLE_FORMAT='ICEBERG') AS SELECT * FROM `{lake.topic}`"
+    worker.http.run(create)
+    lake.await_offsets(3)
+    worker.http.run(create + " WHERE id = 1")
+    append(server, lake.topic, [old])
+    lake.await_offsets(4)
+    assert readers.duckdb(f"SELECT list(cur ORDER BY ROWOFFSET) AS cur FROM iceberg_scan('{lake.table}')") == [{"cur": ["EUR", "NOK", "NOK", "EUR"]}]
+    assert lake.verify() == {"equal": 4}
 
 
 def test_protobuf_field_keeps_its_column_by_its_number(server: Broker, lake: Lake, readers: Readers) -> None:

@@ -23,6 +23,10 @@ use crate::format::{Bindings, Predecessors};
 /// that do not fit become null, and the second result is the reason for the first of them.
 pub type Cast = fn(&str, &ArrayRef, &DataType) -> (ArrayRef, Option<String>);
 
+/// Improves converted rows, in the table's schema, with what only their writer knows. It also gets
+/// the writer's columns with the ids of their places, and the result of `text_columns`.
+pub type Restore<'a> = dyn Fn(RecordBatch, &Fields, &[usize]) -> Result<RecordBatch> + Sync + 'a;
+
 /// A writer's rules for the rows that precede a change of its fields.
 #[derive(Clone, Debug)]
 pub struct Backfill {
@@ -86,6 +90,27 @@ fn ids(columns: &Fields) -> BTreeSet<i32> {
     ids
 }
 
+fn has_text(of: &DataType) -> bool {
+    match of {
+        DataType::Struct(fields) => fields.iter().any(|it| has_text(it.data_type())),
+        DataType::List(inner) | DataType::Map(inner, _) => has_text(inner.data_type()),
+        other => *other == DataType::Utf8,
+    }
+}
+
+/// The indexes of the columns in which a converted field has a string.
+pub(crate) fn text_columns(columns: &Fields, is_converted: impl Fn(i32) -> bool) -> Vec<usize> {
+    let has_converted_text = |index: &usize| {
+        let mut is_found = false;
+        let column = Fields::from(vec![columns[*index].clone()]);
+        visit(&column, "", Bindings::ROOT, &mut |_, _, id, field| {
+            is_found |= is_converted(id) && has_text(field.data_type());
+        });
+        is_found
+    };
+    (0..columns.len()).filter(has_converted_text).collect()
+}
+
 impl Conversion {
     /// For the rows of files. `written` has the writer's columns, with the ids of their places.
     pub fn of_files(rules: &Backfill, written: &Fields, predecessors: Predecessors) -> Conversion {
@@ -136,6 +161,15 @@ impl Conversion {
         let mut defaults = self.defaults.iter();
         successors.any(|it| !ids.contains(&it))
             || defaults.any(|(id, (parent, _))| ids.contains(parent) && !ids.contains(id))
+    }
+
+    /// The columns of the table that get strings from the replaced fields of a file.
+    pub fn text_columns(&self, table: &Fields, file: &Fields) -> Vec<usize> {
+        let stored = ids(file);
+        text_columns(table, |id| {
+            let predecessors = self.predecessors.of_field(id);
+            predecessors.iter().any(|it| stored.contains(it))
+        })
     }
 
     pub fn has_replaced_field(&self, columns: &Fields) -> bool {

@@ -78,9 +78,12 @@ impl Selection {
     }
 }
 
-/// Whether the table gets the field of the query's source at a dotted path.
-pub fn selects_field(plan: &StreamingPlan, path: &str) -> bool {
-    Selection::of(plan).is_some_and(|it| it.path(path).is_some())
+/// Forgets the recorded defaults of the fields that a query's table does not get. If a later query
+/// selects such a field, the rows until then must not get its default.
+pub fn keep_selected_defaults(source: &mut Relation, plan: &StreamingPlan) {
+    let selection = Selection::of(plan);
+    let defaults = &mut source.value_schema.defaults;
+    defaults.retain(|path, _| selection.as_ref().is_some_and(|it| it.path(path).is_some()));
 }
 
 /// The new name of each renamed field, by its dotted path in the query's results. A query that
@@ -95,8 +98,8 @@ pub(super) fn new_names(plan: &StreamingPlan) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Avro knows a field only by its names. If a schema has both names of a renamed field, the decoder
-/// would put the new field's values into the column of the renamed one.
+/// Only the subject's versions tell a renamed Avro field from a new one with its former name. Without
+/// them, the decoder would put the new field's values into the column of the renamed one.
 pub(super) fn check_new_names(plan: &StreamingPlan) -> Result<(), Error> {
     if plan.sources[0].relation.value_format != Format::Avro {
         return Ok(());
@@ -104,10 +107,12 @@ pub(super) fn check_new_names(plan: &StreamingPlan) -> Result<(), Error> {
     let output = values(&plan.output);
     for (path, name) in new_names(plan) {
         let parents = &path[..path.rfind('.').map_or(0, |it| it + 1)];
-        if type_at(&output, &format!("{parents}{name}")).is_some() {
+        // A column such as `total#2` is the one for such a new field.
+        let is_numbered = path[parents.len()..].contains('#');
+        if !is_numbered && type_at(&output, &format!("{parents}{name}")).is_some() {
             return Err(Error::Fatal(format!(
-                "the new field {path} has the former name of the field {name}: continue in another \
-                 table"
+                "the new field {path} has the former name of the field {name}, and the subject \
+                 lacks the version that has renamed it: continue in another table"
             )));
         }
     }

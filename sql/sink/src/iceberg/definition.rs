@@ -1,10 +1,13 @@
 //! The parts of an Iceberg sink that outlive its owners.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use datafusion::arrow::datatypes::Fields;
 use ottla_sql_iceberg::Table;
 
 use super::columns::TableLayout;
+use super::spelling::{self, Reread};
 use crate::commit::Commit;
 use crate::error::Error;
 use crate::targets::Targets;
@@ -32,11 +35,22 @@ pub struct Definition {
     pub max_index_bytes: usize,
     /// All that `verify` needs to compute the rows again.
     pub query: serde_json::Value,
+    /// `None` if the query cannot compute a row again from its record.
+    pub reread: Option<Arc<Reread>>,
     /// Shows the progress of long work.
     pub report: fn(&str),
 }
 
 impl Definition {
+    /// Gives the table the query's columns, and returns the notes for a user.
+    pub(super) fn adapt(&self, table: &mut Table) -> Result<Vec<String>, Error> {
+        let restore = |rows, written: &Fields, columns: &[usize]| match &self.reread {
+            Some(reread) => spelling::restore(&**reread, rows, written, columns),
+            None => Ok(rows),
+        };
+        Ok(self.layout.table.adapt(table, &restore, self.report)?)
+    }
+
     /// Loads the table. It creates a missing one, unless the sink has committed before.
     pub fn load(&self, targets: &Targets, last: Option<&Commit>) -> Result<Table, Error> {
         let catalog = targets.catalog(&self.target)?;

@@ -21,6 +21,7 @@ mod names;
 mod ownership;
 mod placeholders;
 mod publisher;
+mod spelling;
 mod stager;
 #[cfg(test)]
 mod tests;
@@ -33,10 +34,10 @@ use datafusion::arrow::compute::{filter_record_batch, is_not_null};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use ottla_operations::units::now_ms;
 use ottla_sql_dialect::ROW_OFFSET;
+pub use ottla_sql_iceberg::{Error as TableError, Offsets, Position, Skipped};
 use ottla_sql_iceberg::{Ledger, Lineage, LiveFile, Maintenance, Table};
-pub use ottla_sql_iceberg::{Offsets, Position, Skipped};
 
-pub use self::backfill::selects_field;
+pub use self::backfill::keep_selected_defaults;
 pub use self::columns::{TableLayout, table_rows};
 pub use self::definition::Definition;
 pub use self::history::Era;
@@ -44,6 +45,7 @@ use self::missed::Missed;
 pub use self::ownership::{query_of, take_over};
 pub use self::placeholders::{Unchanged, unchanged_values};
 use self::publisher::Publisher;
+pub use self::spelling::{Reread, without_spelling};
 use self::stager::Stager;
 pub use self::witness::position_of;
 use crate::commit::{Base, Commit};
@@ -135,8 +137,7 @@ impl IcebergSink {
             sequence: table.ledger()?.sequence,
         };
         check(&table, &ledger, &position)?;
-        let layout = &definition.layout;
-        let warnings = layout.table.adapt(&mut table, definition.report)?;
+        let warnings = definition.adapt(&mut table)?;
         history::import(&mut table, &position)?;
         let era = Era::latest(&table, &position)?;
         Ok(IcebergSink {
@@ -281,12 +282,9 @@ impl IcebergSink {
     fn follow_layout(&mut self) -> Result<(), Error> {
         let has_changed = self.stager.layout_ids != self.table.layout_ids();
         if self.stager.size() == 0 && (has_changed || self.table.may_lack_rewrite()) {
-            let layout = &self.definition.layout;
-            let notes = layout
-                .table
-                .adapt(&mut self.table, self.definition.report)?;
+            let notes = self.definition.adapt(&mut self.table)?;
             self.warnings.extend(notes);
-            self.stager = Stager::new(&self.table, layout)?;
+            self.stager = Stager::new(&self.table, &self.definition.layout)?;
         }
         Ok(())
     }

@@ -1,16 +1,19 @@
 //! Connects a query to its Iceberg table, and replaces the query when its topic's schema grows.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use datafusion::arrow::array::RecordBatch;
 use ottla_operations::units::now_ms;
-use ottla_sql_dialect::{Change, Query, Relation, StreamingPlan, plan_again};
+use ottla_sql_dialect::{Change, Function, Query, Relation, StreamingPlan, plan_again};
 use ottla_sql_engine::{Audit, BadRow, Dataflow, PartitionId, Position};
 use ottla_sql_formats::{Drift, Schemas, TRUNCATION};
-use ottla_sql_query::{CatalogTopic, Configs, Feed, Recipe, Replacer, stored_offsets};
+use ottla_sql_query::{CatalogTopic, Configs, Feed, Recipe, Replacer, Replay, stored_offsets};
 use ottla_sql_sink::Commit;
-use ottla_sql_sink::iceberg::{self, Definition, IcebergSink, Skipped, TableLayout, selects_field};
+use ottla_sql_sink::iceberg::{
+    self, Definition, IcebergSink, Reread, Skipped, TableError, TableLayout, keep_selected_defaults,
+};
 use serde_json::json;
 use tokio::task::block_in_place;
 
@@ -82,6 +85,7 @@ impl IcebergTable {
             topic_ids,
             max_index_bytes: worker.resources.limits().query_memory,
             query: json!(recipe),
+            reread: reread(task, plan),
             report: |text| log::info(text),
         };
         let last = stored.files.as_ref();
@@ -280,6 +284,30 @@ impl IcebergTable {
     }
 }
 
+/// A Python function may have side effects, so its query computes no row twice.
+fn reread(task: &Task, plan: &StreamingPlan) -> Option<Arc<Reread>> {
+    if plan.combines_rows() || task.query.functions.iter().any(Function::is_python) {
+        return None;
+    }
+    let worker = task.worker.clone();
+    let plan = plan.clone();
+    Some(Arc::new(move |wanted, take| {
+        let failed = |why| TableError::Retriable(format!("cannot read the rows' records: {why}"));
+        worker.runtime.block_on(async {
+            let replay = Replay::within(&worker.cluster, &worker.resources, &plan, wanted);
+            let Some(mut replay) = replay.await.map_err(failed)? else {
+                return Ok(());
+            };
+            while let Some(outputs) = replay.next().await.map_err(failed)? {
+                for results in outputs.iter().flat_map(|it| &it.rows) {
+                    take(results)?;
+                }
+            }
+            Ok(())
+        })
+    }))
+}
+
 /// The id of each input topic, and the end of each partition.
 async fn ids_and_ends(
     task: &Task,
@@ -351,9 +379,7 @@ async fn replace(task: &Task, source: Relation) -> Result {
     TableLayout::new(&plan, query.iceberg().expect("only such a sink follows"))
         .map_err(|it| failed(&it))?;
     query.output = plan.output.clone();
-    // If a later query selects another field, the rows until then do not have its default.
-    let defaults = &mut query.sources[0].value_schema.defaults;
-    defaults.retain(|path, _| selects_field(&plan, path));
+    keep_selected_defaults(&mut query.sources[0], &plan);
     if plan.combines_rows() {
         let taken = replacer
             .take_state(topic.catalog(), &mut query)

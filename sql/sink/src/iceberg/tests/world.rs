@@ -124,6 +124,7 @@ impl World {
             topic_ids: BTreeMap::new(),
             max_index_bytes: 1 << 20,
             query: json!(null),
+            reread: None,
             report: |_| {},
         }
     }
