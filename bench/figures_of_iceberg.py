@@ -1,6 +1,7 @@
 """Measures `ottla iceberg sync` beside Iceberg's Kafka Connect sink, and its commits to an old table beside a young one.
 
 Both sinks write Hadoop tables in a local directory. PyIceberg checks the rows of each table.
+OTTLA_TEST_BROKER=apache gives both sinks Apache Kafka as their broker.
 """
 
 import json
@@ -13,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import jvm
-from brokers import ROOT, Ottla, clean_environment, free_port, wait_until
+from brokers import ROOT, Broker, broker_in, clean_environment, free_port, wait_until
 from confluent_kafka import Producer
 from figures_of_sql import PROGRAM, Cost, cost_of
 from measuring import PAGE_CACHE, show
@@ -42,7 +43,7 @@ assert len(ids) == len(ids.unique()) == int(sys.argv[2]), f"{sys.argv[1]} has {l
 class Topic:
     """A new topic of orders, with one partition."""
 
-    def __init__(self, node: Ottla, name: str) -> None:
+    def __init__(self, node: Broker, name: str) -> None:
         with node.connect() as raw:
             raw.create(name)
         self.name = name
@@ -160,7 +161,7 @@ def run_connect(topic: Topic, table: Path, heap: str) -> tuple[Cost, float]:
     return cost, warm_rows / (cost.seconds - cold_seconds)
 
 
-def measure_backfill(node: Ottla, lake: Path, rounds: int, rows: int) -> None:
+def measure_backfill(node: Broker, lake: Path, rounds: int, rows: int) -> None:
     with node.connect() as raw:
         raw.create("control-iceberg")
     topic = Topic(node, "orders")
@@ -177,7 +178,7 @@ def measure_backfill(node: Ottla, lake: Path, rounds: int, rows: int) -> None:
 
 
 @contextmanager
-def aged(node: Ottla, table: Path, commits: int) -> Iterator[Sink]:
+def aged(node: Broker, table: Path, commits: int) -> Iterator[Sink]:
     topic = Topic(node, table.name)
     with running(sync_command(topic, table, "--interval", "1ms"), topic, table) as sink:
         sink.commit(commits)
@@ -185,7 +186,7 @@ def aged(node: Ottla, table: Path, commits: int) -> Iterator[Sink]:
         assert int(sink.properties["ottla.sequence"]) * ROWS_PER_COMMIT == topic.rows, sink.properties
 
 
-def measure_commits(node: Ottla, lake: Path, rounds: int, commits: int) -> None:
+def measure_commits(node: Broker, lake: Path, rounds: int, commits: int) -> None:
     with aged(node, lake / "old", commits) as old:
         for run in range(rounds):
             with aged(node, lake / f"young{run}", YOUNG_COMMITS) as young:
@@ -209,7 +210,7 @@ def measure(directory: Path, rounds: int, rows: int | None, commits: int | None)
         sys.exit("Iceberg's jars or PyIceberg are missing: run ./test sql-slow once, then this again.")
     lake = directory / "lake"
     lake.mkdir()
-    node = Ottla(directory / "broker", {**PAGE_CACHE, "group.initial.rebalance.delay.ms": "0"}).start()
+    node = broker_in(directory / "broker", settings={**PAGE_CACHE, "group.initial.rebalance.delay.ms": "0"}).start()
     try:
         if rows:
             measure_backfill(node, lake, rounds, rows)

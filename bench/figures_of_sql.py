@@ -2,8 +2,10 @@
 
 The events come from the `nexmark` crate, at 10,000 per second of event time. They are in the topics
 before a query starts. Two last events in each topic, hours later, close all windows.
+OTTLA_TEST_BROKER=apache gives both engines Apache Kafka as their broker.
 """
 
+import itertools
 import json
 import os
 import shutil
@@ -12,15 +14,16 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
 import duckdb
 import flink
-from brokers import ROOT, Ottla, wait_until
+from brokers import ROOT, broker_in, wait_until
 from commands import Cli
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
 from measuring import show
 from nexmark_queries import QUERIES, STREAMS, Query
 
@@ -54,7 +57,7 @@ class Events:
 
     def __init__(self, directory: Path, count: int) -> None:
         self.directory, self.count, self.db = directory, count, duckdb.connect()
-        self.node = Ottla(directory / "broker", {"group.initial.rebalance.delay.ms": "0"}).start()
+        self.node = broker_in(directory / "broker", settings={"group.initial.rebalance.delay.ms": "0"}).start()
         self.cli = Cli(directory, self.node.address)
         start = (time.time_ns() // 1_000_000 // HOUR_MS - 24) * HOUR_MS
         self.end = start + 6 * HOUR_MS
@@ -82,13 +85,28 @@ class Events:
     def rows(self, select: str) -> int:
         return int(self.db.execute(f"SELECT count(*) FROM ({select})").fetchall()[0][0])
 
+    def values(self, topic: str, until_end: bool) -> Iterator[bytes]:
+        """The committed values of a topic with one partition."""
+        settings = {"bootstrap.servers": self.node.address, "group.id": "bench", "enable.auto.commit": False,
+                    "enable.partition.eof": until_end, "fetch.queue.backoff.ms": 10}
+        with Consumer(settings) as consumer:
+            consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+            deadline = time.monotonic() + 600
+            while time.monotonic() < deadline:
+                for message in consumer.consume(10_000, 0.05):
+                    if error := message.error():
+                        assert error.code() == KafkaError._PARTITION_EOF, error
+                        return
+                    yield message.value() or b""
+        raise AssertionError(f"topic {topic} has too few records")
+
     def await_rows(self, topic: str, count: int) -> None:
-        self.cli("consume", topic, "--count", count, "--format", "")
+        assert sum(1 for _ in itertools.islice(self.values(topic, until_end=False), count)) == count
 
     def verify(self, topic: str, query: Query) -> None:
         """Compares a topic's committed records with the expected result, and deletes the topic."""
         file = self.directory / "output.json"
-        file.write_text(self.cli("consume", topic, "--until", "end").lower())
+        file.write_bytes(b"\n".join(self.values(topic, until_end=True)).lower())
         columns = dict(it.split(" ", 1) for it in query.columns.replace(", 3)", ",3)").split(", "))
         real = [f"{it} < {self.end}" for it in TIMES if it in columns] or ["true"]
         output = f"FROM read_json('{file}', columns={columns}) WHERE {real[0]}"
@@ -251,9 +269,20 @@ def generated(directory: Path, count: int) -> Iterator[Events]:
         events.node.kill()
 
 
-def median_cost(rounds: list[dict[str, Cost]], query: str) -> Cost:
-    costs = [it[query] for it in rounds]
-    return Cost(statistics.median(it.seconds for it in costs), statistics.median(it.megabytes for it in costs))
+def spread(values: Sequence[float], digits: int = 0) -> str:
+    """The median, the least and the greatest value."""
+    median, least, most = (f"{round(it, digits):,.{max(digits, 0)}f}" for it in (statistics.median(values), min(values), max(values)))
+    return f"{median} ({least} to {most})"
+
+
+def show_costs(count: int, ours: list[dict[str, Cost]], theirs: list[dict[str, Cost]]) -> None:
+    print("\n| Query | Thousand events per CPU-second | Flink | Ratio | Peak MB | Flink |\n|---|---:|---:|---:|---:|---:|")
+    for name in QUERIES:
+        sides = [[it[name] for it in rounds] for rounds in (ours, theirs)]
+        speeds = [spread([count / 1000 / it.seconds for it in costs]) for costs in sides]
+        ratio = spread([rival.seconds / own.seconds for own, rival in zip(*sides, strict=True)], 1)
+        memory = [spread([it.megabytes for it in costs]) for costs in sides]
+        print(f"| {' | '.join([name, *speeds, ratio, *memory])} |", flush=True)
 
 
 def measure(directory: Path, rounds: int, count: int) -> None:
@@ -267,17 +296,12 @@ def measure(directory: Path, rounds: int, count: int) -> None:
         for number in range(rounds):
             ours.append({name: run_ottla(events, f"{name}r{number}", query) for name, query in QUERIES.items()})
             theirs.append(run_flink(events))
+            show_costs(count, ours, theirs)
         measure_restoration(events)
     with generated(directory / "small", count // 10) as events:
         small = [run_ottla(events, f"q5r{number}", QUERIES["q5"]) for number in range(rounds)]
     growth = [full["q5"].megabytes / tenth.megabytes for full, tenth in zip(ours, small, strict=True)]
     show("q5 memory with ten times the input", growth, "times", "flat")
-    print("\n| Query | Events per CPU-second | Flink | Ratio | Memory | Flink | Ratio |\n|---|---:|---:|---:|---:|---:|---:|")
-    for name in QUERIES:
-        seconds, megabytes = median_cost(ours, name)
-        rival = median_cost(theirs, name)
-        print(f"| {name} | {round(count / seconds, -3):,.0f} | {round(count / rival.seconds, -3):,.0f} | {rival.seconds / seconds:.1f} "
-              f"| {megabytes:.0f} MB | {rival.megabytes:,.0f} MB | {megabytes / rival.megabytes:.2f} |")
 
 
 if __name__ == "__main__":
