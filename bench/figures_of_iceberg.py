@@ -5,6 +5,7 @@ OTTLA_TEST_BROKER=apache gives both sinks Apache Kafka as their broker.
 """
 
 import json
+import math
 import random
 import subprocess
 import sys
@@ -149,16 +150,17 @@ def run_ottla(topic: Topic, table: Path) -> Cost:
 
 
 def run_connect(topic: Topic, table: Path, heap: str) -> tuple[Cost, float]:
-    """The cost from the start of the process, and the rows per CPU-second after the commit that passes half of the topic."""
+    """The cost from the start of the process, and the rows per CPU-second after the commit that passes half of the topic.
+
+    The second result is NaN if that commit was the last one.
+    """
     with running(connect_command(topic, table, heap), topic, table) as sink:
         sink.await_rows(topic.rows // 2)
         warm_rows = topic.rows - sink.rows
         cold_seconds = sink.processor_seconds()
         sink.await_rows(topic.rows)
         cost = cost_of(sink.process.pid)
-    if not warm_rows:
-        sys.exit("Connect wrote the second half of the topic in one commit, so its warm speed is unknown: pass more ROWS to --iceberg.")
-    return cost, warm_rows / (cost.seconds - cold_seconds)
+    return cost, warm_rows / (cost.seconds - cold_seconds) if warm_rows else math.nan
 
 
 def measure_backfill(node: Broker, lake: Path, rounds: int, rows: int) -> None:
