@@ -19,7 +19,7 @@
 use std::ops::Range;
 
 use ottla_log::files::{StrayKind, aside_name};
-use ottla_machine::{Emit, Level, Name, Now, Offset};
+use ottla_machine::{Emit, Level, Name, Now, Offset, sometimes};
 use ottla_replica::Replica;
 
 use super::Partition;
@@ -88,6 +88,7 @@ impl Partition {
             if self.open_log().is_some_and(|log| end < log.assigned()));
         let may_be_acknowledged = has_missed_restart && removes_tail;
         let is_recopy = matches!(target, TruncationTarget::Recopy(_));
+        sometimes!(fx, "an elected replica had missed a removed tombstone", if is_recopy);
         let kind = match is_unclean || follows_hole || is_recopy {
             true => Some(StrayKind::Replaced),
             false => may_be_acknowledged.then_some(StrayKind::Truncated),

@@ -8,6 +8,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::{Leader, Replica};
 
 use crate::integrity::comparison::{ComparisonView, Verdict};
+use crate::integrity::repair::AWAITS_REPLICAS;
 use crate::partition::truncation::TruncationTarget;
 use crate::partition::{Partition, Wait};
 use crate::replication::fetchers::{FetchAction, FetcherKey};
@@ -138,9 +139,7 @@ impl Shard {
         let partition = &mut self.partitions[slot];
         match verdict {
             None if partition.integrity.awaits_replicas() && !was_waiting => {
-                let why =
-                    "its log may lack committed records, and other replicas have not responded";
-                self.repairs.on_found(now, partition, why, &mut self.timers);
+                (self.repairs).on_found(now, partition, AWAITS_REPLICAS, &mut self.timers);
             }
             None => {}
             Some(Verdict::Complete) => {

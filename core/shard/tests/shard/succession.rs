@@ -108,6 +108,11 @@ fn accepted_loss_ends_the_wait_without_reusing_offsets() {
     assert_eq!(world.replica().assigned, Offset(END));
     // The operator has not seen this hole yet.
     assert_eq!(world.holes(), [(END - 1, END)]);
+    assert!(
+        world.corruption.contains(".log is corrupt"),
+        "{}",
+        world.corruption
+    );
     world.query(1, 0, Query::AcceptLoss);
     world.serve(5, &[]);
     assert_eq!(world.all(1, 0).len() as i64, END - 1);

@@ -79,9 +79,8 @@ impl Comparison {
         let step = self.next_step(view, log);
         if step == Step::Extend && view.partition.may_find_end_in_store() {
             let text = format!(
-                "{}: no replica has the records from offset {end} on, so this one leads only once \
-                 it has read the object store. To give them up instead, set \
-                 unclean.leader.election.enable=true on the topic",
+                "{}: no replica has the records from offset {end} on, so this replica looks for \
+                 them in the object store before it leads",
                 view.partition.dir_name
             );
             view.partition.report_once(Level::Warn, text, fx);
@@ -171,7 +170,6 @@ impl Comparison {
             Step::Truncate(end) => return Some(Verdict::Reopen(TruncationTarget::EndAt(end))),
             Step::Restart(at) => return Some(Verdict::Reopen(TruncationTarget::RestartAt(at))),
             Step::Recopy(_, start) => {
-                sometimes!(fx, "an elected replica had missed a removed tombstone");
                 let log = partition.open_log().expect("a candidate's log is open");
                 let target = TruncationTarget::Recopy(start.max(log.start_offset()));
                 return Some(Verdict::Reopen(target));
@@ -258,11 +256,10 @@ impl Comparison {
             Continuity::Pending => return,
             // Such a topic would lead with an interrupted copy, which is worse than a deleted key.
             Continuity::Broken if partition.settings.allows_unclean_elections => {}
-            // That log is an unfinished copy itself, and lacks keys that this one may have.
-            Continuity::Broken if Some(source.end) < part.erased_offset => {
-                return peer.set_supply(Supply::Diverged);
+            Continuity::Broken => {
+                source.supply = supply_after_erasure(part, source.end);
+                return;
             }
-            Continuity::Broken => return peer.set_supply(Supply::Erased),
             Continuity::Intact => {}
         }
         let committed = self.progress.committed.max(part.high_watermark);
@@ -279,8 +276,7 @@ impl Comparison {
         }
         partition.request_promise(end);
         // The response may have had no space left for this partition.
-        let mut parts = fetched.into_iter().flatten();
-        let is_empty = parts.all(|it| it.records.is_empty());
+        let is_empty = (fetched.into_iter().flatten()).all(|it| it.records.is_empty());
         if is_misplaced {
             source.end = end;
         } else if appended.is_err() || is_empty {
@@ -301,6 +297,16 @@ fn supply_after(error: Option<ErrorCode>) -> Supply {
         Some(FETCH_AT_HOLE) => Supply::Hole,
         Some(ErrorCode::KafkaStorageError) => Supply::Hidden,
         Some(_) => Supply::Blocked,
+    }
+}
+
+/// The meaning of a response from a log that ends at `end`, and has removed tombstones that the
+/// candidate lacks.
+fn supply_after_erasure(part: &Fetched, end: Offset) -> Supply {
+    match Some(end) < part.erased_offset {
+        // That log is an unfinished copy itself, and lacks keys that the candidate may have.
+        true => Supply::Diverged,
+        false => Supply::Erased,
     }
 }
 

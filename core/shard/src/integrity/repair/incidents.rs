@@ -16,6 +16,10 @@ use ottla_protocol::repair::CorruptionState;
 use crate::partition::Partition;
 use crate::{CorruptReplica, PartitionId, ShardEffects, ShardReply, limits};
 
+/// The reason of an incident that starts with an elected replica's wait.
+pub(crate) const AWAITS_REPLICAS: &str =
+    "its log may lack committed records, and other replicas have not responded";
+
 /// The most drastic measure of an incident, which its last message names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remedy {
@@ -70,19 +74,24 @@ impl Incidents {
         let why = why
             .strip_prefix(&format!("{}: ", partition.dir_name))
             .unwrap_or(why);
+        let why = &why[..why.floor_char_boundary(limits::REPORTED_REASON_BYTES)];
         let incident = self.open.entry(partition.id).or_insert_with(|| {
             self.found += 1;
             Incident {
                 name: partition.dir_name.clone(),
                 topic: partition.topic.clone(),
                 index: partition.id.index,
-                why: why[..why.floor_char_boundary(limits::REPORTED_REASON_BYTES)].to_owned(),
+                why: why.to_owned(),
                 needs_operator: partition.is_damaged() && !partition.is_replicated(),
                 remedy: Remedy::None,
                 failures: 0,
                 retry_at: Time::ZERO,
             }
         });
+        if incident.why == AWAITS_REPLICAS {
+            // The finding outlasts the wait, which the operator would otherwise still be told to end.
+            why.clone_into(&mut incident.why);
+        }
         if partition.is_damaged() {
             incident.remedy = Remedy::Replaced;
         }

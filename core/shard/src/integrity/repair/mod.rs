@@ -20,6 +20,7 @@ use ottla_machine::{DiskOutput, Emit, Fault, Inspect, Level, NodeId, Now, Offset
 use ottla_metadata::Image;
 use ottla_replica::integrity::Remainder;
 
+pub(crate) use incidents::AWAITS_REPLICAS;
 pub(crate) use strays::{StrayRemover, Strays};
 
 use crate::log_dirs::log_dir::LogDirs;
