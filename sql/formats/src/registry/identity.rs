@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use ottla_sql_dialect::{ProtobufFields, SqlType};
 
-use super::lineage::Lineages;
+use super::lineage::{Lineages, split_number};
 use super::renumbering::{is_debeziums, is_renumbered, may_be_renumbered};
 use super::shape::{Field, Presence, Record};
 use crate::layout::find_column;
@@ -36,14 +36,6 @@ type Columns = [(String, SqlType)];
 /// The column for a field whose name another field's column has.
 pub fn numbered_column(name: &str, number: u32) -> String {
     format!("{name}#{number}")
-}
-
-/// The inverse of [`numbered_column`], for any column.
-pub fn split_number(column: &str) -> (&str, Option<u32>) {
-    match column.rsplit_once('#').map(|(name, it)| (name, it.parse())) {
-        Some((name, Ok(number))) => (name, Some(number)),
-        _ => (column, None),
-    }
 }
 
 impl<'a> Versions<'a> {
@@ -174,7 +166,10 @@ impl<'a> Versions<'a> {
         if let Some(lineages) = &self.lineages {
             let written = lineages.of_version(self.position(self.writer));
             for (source, lineage) in sources.iter_mut().zip(self.lineages_of(columns, lineages)) {
-                if let Some(lineage) = lineage.filter(|it| lineages.shares_name(*it)) {
+                // A version can have a field under both its old and its new name.
+                if let Some(lineage) = lineage.filter(|it| lineages.shares_name(*it))
+                    && source.is_none_or(|it| written[it] != lineage)
+                {
                     *source = written.iter().position(|it| *it == lineage);
                 }
             }

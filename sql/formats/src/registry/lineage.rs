@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::identity::split_number;
 use super::shape::Field;
 use crate::layout::find_name;
 
@@ -17,12 +16,21 @@ type Rule<'a> = &'a dyn Fn(&Field) -> Vec<usize>;
 pub struct Lineages<'a> {
     /// The lineage of each field of each version, the newest version first.
     of_versions: Vec<Vec<usize>>,
-    /// Each lineage's field in the versions that have it, the oldest first.
-    fields: Vec<Vec<&'a Field>>,
+    /// The fields of those versions.
+    versions: Vec<&'a [Field]>,
+    next_lineage: usize,
     /// By name or alias, the oldest first.
     holders: BTreeMap<&'a str, Vec<usize>>,
     /// The last lineage that has taken each name, unless it was renamed since.
     current: BTreeMap<&'a str, usize>,
+}
+
+/// Splits a column such as `total#2` into its field's name and its number, if it has one.
+pub fn split_number(column: &str) -> (&str, Option<u32>) {
+    match column.rsplit_once('#').map(|(name, it)| (name, it.parse())) {
+        Some((name, Ok(number))) => (name, Some(number)),
+        _ => (column, None),
+    }
 }
 
 impl<'a> Lineages<'a> {
@@ -36,6 +44,7 @@ impl<'a> Lineages<'a> {
             lineages.add(version);
         }
         lineages.of_versions.reverse();
+        lineages.versions = versions.to_vec();
         let is_reused = lineages.holders.values().any(|it| 1 < it.len());
         is_reused.then_some(lineages)
     }
@@ -74,28 +83,45 @@ impl<'a> Lineages<'a> {
     }
 
     fn add(&mut self, version: &'a [Field]) {
-        let mut found = self.continued(version);
-        let continued: BTreeSet<usize> = found.iter().flatten().copied().collect();
-        self.current.retain(|_, it| !continued.contains(it));
+        let found = self.continued(version).into_iter().map(|it| {
+            it.unwrap_or_else(|| {
+                self.next_lineage += 1;
+                self.next_lineage - 1
+            })
+        });
+        let found = Vec::from_iter(found);
         // A field with an alias has had that name before any sibling.
-        let mut positions = Vec::from_iter(0..version.len());
-        positions.sort_by_key(|it| version[*it].aliases.is_empty());
-        for position in positions {
-            let field = &version[position];
-            let lineage = *found[position].get_or_insert_with(|| {
-                self.fields.push(Vec::new());
-                self.fields.len() - 1
-            });
-            self.fields[lineage].push(field);
-            self.current.insert(&field.name, lineage);
-            for name in field.names() {
-                let holders = self.holders.entry(name).or_default();
-                if !holders.contains(&lineage) {
-                    holders.push(lineage);
+        for (field, &lineage) in version.iter().zip(&found) {
+            for alias in &field.aliases {
+                let holders = self.holders.entry(alias).or_default();
+                match holders.last().copied() {
+                    None => holders.push(lineage),
+                    // An alias refers to an existing field, so it never adds a second holder.
+                    Some(last) if holders.contains(&lineage) || found.contains(&last) => {}
+                    Some(last) => self.merge(last, lineage),
                 }
             }
         }
-        self.of_versions.push(found.into_iter().flatten().collect());
+        self.current.retain(|_, it| !found.contains(it));
+        for (field, &lineage) in version.iter().zip(&found) {
+            self.current.insert(&field.name, lineage);
+            let holders = self.holders.entry(&field.name).or_default();
+            if !holders.contains(&lineage) {
+                holders.push(lineage);
+            }
+        }
+        self.of_versions.push(found);
+    }
+
+    /// An alias that is added after a rename shows that two lineages are one.
+    fn merge(&mut self, former: usize, lineage: usize) {
+        let lists = self.of_versions.iter_mut().chain(self.holders.values_mut());
+        let all = lists.flatten().chain(self.current.values_mut());
+        all.filter(|it| **it == former).for_each(|it| *it = lineage);
+        for holders in self.holders.values_mut() {
+            let mut seen = BTreeSet::new();
+            holders.retain(|it| seen.insert(*it));
+        }
     }
 
     /// The lineage of each field of a version.
@@ -124,12 +150,13 @@ impl<'a> Lineages<'a> {
 
     /// Whether another lineage has had one of this one's names.
     pub fn shares_name(&self, lineage: usize) -> bool {
-        let mut names = self.fields[lineage].iter().flat_map(|it| it.names());
-        names.any(|it| 1 < self.holders[it].len())
+        (self.holders.values()).any(|it| 1 < it.len() && it.contains(&lineage))
     }
 
     /// A lineage's field in the versions that have it, the newest first.
     pub fn fields(&self, lineage: usize) -> Vec<&'a Field> {
-        self.fields[lineage].iter().rev().copied().collect()
+        let fields = self.versions.iter().copied().flatten();
+        let all = fields.zip(self.of_versions.iter().flatten());
+        all.filter(|it| *it.1 == lineage).map(|it| it.0).collect()
     }
 }

@@ -146,6 +146,49 @@ fn avro_field_that_takes_a_former_name_is_another_field() {
 }
 
 #[test]
+fn avro_alias_that_is_added_after_the_rename_is_followed() {
+    let total = r#"{"name":"total","type":"int"}"#;
+    let amount = r#"{"name":"amount","type":"int","default":0}"#;
+    let aliased = r#"{"name":"amount","aliases":["total"],"type":"int","default":0}"#;
+    let (both, reused) = (format!("{total},{amount}"), format!("{aliased},{total}"));
+    for (second, as_total) in [
+        ((amount, r#"{"amount":2}"#), "[2]"),
+        ((&*both, r#"{"total":20,"amount":2}"#), "[20]"),
+    ] {
+        let versions = [
+            (total, r#"{"total":1}"#),
+            second,
+            (aliased, r#"{"amount":3}"#),
+            (&reused, r#"{"amount":4,"total":40}"#),
+        ];
+        let subject = Subject::new("AVRO", &versions[..3]);
+        assert_eq!(subject.rows(1, ""), ["[1]", as_total, "[3]"]);
+        assert_eq!(subject.rows(3, ""), ["[1]", "[2]", "[3]"]);
+        let subject = Subject::new("AVRO", &versions);
+        assert_eq!(subject.rows(1, ""), ["[1]", as_total, "[3]", "[4]"]);
+        assert_eq!(subject.rows(3, ""), ["[1]", "[2]", "[3]", "[4]"]);
+        let rows = ["[1,null]", "[2,null]", "[3,null]", "[4,40]"];
+        assert_eq!(subject.rows(4, ""), rows);
+    }
+}
+
+#[test]
+fn avro_field_follows_each_of_its_aliases() {
+    let sum = r#"{"name":"sum","aliases":["total","amount"],"type":"int"}"#;
+    let subject = Subject::new(
+        "AVRO",
+        &[
+            (r#"{"name":"total","type":"int"}"#, r#"{"total":1}"#),
+            (r#"{"name":"amount","type":"int"}"#, r#"{"amount":2}"#),
+            (sum, r#"{"sum":3}"#),
+        ],
+    );
+    for known in 1..=3 {
+        assert_eq!(subject.rows(known, ""), ["[1]", "[2]", "[3]"], "{known}");
+    }
+}
+
+#[test]
 fn generated_messages_that_were_renumbered_match_by_name() {
     let schemas = Schemas::in_memory();
     for fields in [
