@@ -11,14 +11,17 @@ use crate::promise::MAX_FUTURE_MS;
 pub(super) struct Backlog {
     pub(super) lead_ms: i64,
     /// The greatest time of the rows that the watermark trails.
-    greatest_ms: Option<i64>,
+    pub(super) greatest_ms: Option<i64>,
 }
 
 impl Backlog {
     /// `reached_ms` is the partition's greatest time without the row.
     pub(super) fn on_early_row(&mut self, time_ms: i64, reached_ms: i64, now_ms: i64) {
-        // After a long pause, the distance to the last row would keep a backlog's windows open.
-        let reached_ms = reached_ms.clamp(now_ms - MAX_FUTURE_MS, now_ms);
+        let reached_ms = match reached_ms {
+            i64::MIN => now_ms,
+            // After a long pause, the distance to the last row would keep a backlog's windows open.
+            _ => reached_ms.clamp(now_ms - MAX_FUTURE_MS, now_ms),
+        };
         self.lead_ms = self.lead_ms.max(time_ms - reached_ms);
     }
 

@@ -399,7 +399,7 @@ impl Merge {
             return picked;
         };
         let streams = self.partitions.iter().filter(|it| it.rules.is_stream);
-        let mut taken_ms = streams.fold(i64::MIN, |all, it| all.max(it.progress.greatest_ms));
+        let mut taken_ms = streams.fold(i64::MIN, |all, it| all.max(it.taken_ms()));
         // The place of each partition's first chunk in `Picked::chunks`.
         let mut places = vec![None; self.partitions.len()];
         for tick in 1..=max_rows as u32 {
@@ -439,7 +439,7 @@ impl Merge {
                 places[index] = None;
             }
             if partition.rules.is_stream {
-                taken_ms = taken_ms.max(partition.progress.greatest_ms);
+                taken_ms = taken_ms.max(partition.taken_ms());
             }
             self.clock.on_row(index, partition.progress.greatest_ms);
             watermarks.push(self.clock.watermark_ms);

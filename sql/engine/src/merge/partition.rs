@@ -110,6 +110,12 @@ impl Partition {
         Some(written_ms.map_or(own_ms, |it| it.saturating_add(DELAY_MS)))
     }
 
+    /// The greatest time of the rows that have counted. Unlike the watermark, it never trails them.
+    pub(super) fn taken_ms(&self) -> i64 {
+        let trailed_ms = self.backlog.greatest_ms.unwrap_or(i64::MIN);
+        self.progress.greatest_ms.max(trailed_ms)
+    }
+
     /// The time after which the next row's group must have no row yet, for an exact result.
     /// `taken_ms` is the greatest time that has counted in any partition.
     pub(super) fn due_ms(&self, taken_ms: i64) -> Option<i64> {
@@ -123,7 +129,7 @@ impl Partition {
             return (0 <= time_ms).then_some(time_ms);
         }
         // The row keeps its place in its partition, so only another partition can have overtaken it.
-        let place_ms = time_ms.max(run.rank().0).max(self.progress.greatest_ms);
+        let place_ms = time_ms.max(run.rank().0).max(self.taken_ms());
         (0..taken_ms).contains(&place_ms).then_some(place_ms)
     }
 
@@ -479,7 +485,7 @@ impl Partition {
             if run.chunk.is_early(run.row) && time <= read_ms.saturating_add(MAX_FUTURE_MS) {
                 self.activity.on_early_row(time);
                 if self.rules.is_stream {
-                    (self.backlog).on_early_row(time, self.progress.greatest_ms, read_ms);
+                    self.backlog.on_early_row(time, self.taken_ms(), read_ms);
                 }
             }
         }

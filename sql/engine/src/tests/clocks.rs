@@ -87,6 +87,29 @@ fn replay_with_the_lead_of_a_live_run_makes_no_row_late() {
 }
 
 #[test]
+fn lead_of_a_first_row_counts_from_the_wall_clock() {
+    let mut run = Run::new(COUNT);
+    send_at(&mut run, "s", NOW_MS + 2000);
+    assert_eq!(run.flow.clock_lead_ms(), 2000);
+}
+
+#[test]
+fn late_table_row_is_reported_while_the_watermark_trails_a_backlog() {
+    let join = plan("SELECT s.v FROM s LEFT JOIN t ON s.k = t.k EMIT CHANGES");
+    let mut run = Run::without_partitions(join, Limits::default());
+    run.flow.set_clock_lead(60_000);
+    let (stream, table) = (run.id("s", 0), run.id("t", 0));
+    run.flow.set_progress(table, 0, Some(0));
+    run.push(stream, 0, &["100000 a 1".to_owned()], 2);
+    assert_eq!(run.commit().len(), 1);
+    run.push(table, 0, &["90000 a 1".to_owned()], 1);
+    run.push(stream, 1, &["110000 a 2".to_owned()], 2);
+    run.commit();
+    assert_eq!(run.bad_rows.len(), 1);
+    assert!(run.reasons[0].contains("arrived after newer stream rows"));
+}
+
+#[test]
 fn window_of_an_early_row_closes_after_the_wall_clock_has_passed_it() {
     let mut run = with_timeout(COUNT);
     send_at(&mut run, "s", FAST_MS);
