@@ -6,6 +6,9 @@ use std::thread;
 
 use crate::error::Result;
 
+/// A conversion runs its query on these threads, and DataFusion recurses as deeply as on a query's.
+const STACK_BYTES: usize = 64 << 20;
+
 /// Applies `work` to the items on up to `threads` threads, and returns the results in the items'
 /// order. After an error, it starts no further item.
 pub(crate) fn map<I: Sync, T: Send>(
@@ -30,7 +33,8 @@ pub(crate) fn map<I: Sync, T: Send>(
     };
     let mut results = thread::scope(|scope| {
         // If the system has no further thread, the others do its share.
-        let spawn = |_| thread::Builder::new().spawn_scoped(scope, run).ok();
+        let builder = || thread::Builder::new().stack_size(STACK_BYTES);
+        let spawn = |_| builder().spawn_scoped(scope, run).ok();
         let others: Vec<_> = (1..threads.min(items.len())).map_while(spawn).collect();
         let mut results = run();
         for other in others {
@@ -61,6 +65,26 @@ mod tests {
             Ok(it * 2)
         });
         assert_eq!(doubled, Ok(vec![2, 4, 6, 8, 10, 12, 14, 16]));
+    }
+
+    #[test]
+    fn further_threads_have_deep_stacks() {
+        fn recurse(depth: usize) {
+            let frame = [0u8; 8 << 10];
+            if 0 < depth {
+                recurse(depth - 1);
+            }
+            std::hint::black_box(&frame);
+        }
+        let (caller, barrier) = (thread::current().id(), Barrier::new(2));
+        let result = map(2, &[1, 2], |_| {
+            barrier.wait();
+            if thread::current().id() != caller {
+                recurse(1000);
+            }
+            Ok(())
+        });
+        assert_eq!(result, Ok(vec![(), ()]));
     }
 
     #[test]
