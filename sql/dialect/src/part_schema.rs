@@ -1,6 +1,6 @@
 //! The properties that refine the format of a key or a value. The catalog stores them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,9 @@ pub struct PartSchema {
     /// The JSON of each recorded Avro default, by dotted path. It takes precedence over the schemas'.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub defaults: BTreeMap<String, String>,
+    /// The paths in `defaults` whose fields a sink has left out of its table at some time.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unselected: BTreeSet<String>,
     /// The values that the column `ROWVAL` takes as they are, beside the columns for their fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub raw_values: Option<RawValues>,

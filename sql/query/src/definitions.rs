@@ -5,7 +5,7 @@ use ottla_sql_dialect::{
     plan_persistent, quote,
 };
 use ottla_sql_formats::{Sampler, declared_relation, keep_first_defaults, needs_samples};
-use ottla_sql_sink::iceberg::keep_selected_defaults;
+use ottla_sql_sink::iceberg::note_unselected_defaults;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::sources;
@@ -46,7 +46,7 @@ pub(crate) async fn plan(
     };
     let plan = plan_persistent(&task.resources.state()?, statement, &relations, catalog)?;
     if follows_schema {
-        keep_selected_defaults(&mut relations[0], &plan);
+        note_unselected_defaults(&mut relations[0], &plan);
     }
     Ok((relations, plan))
 }
@@ -67,7 +67,10 @@ async fn followed_source(task: &Task, catalog: &Catalog, statement: &Persist) ->
         })?,
     };
     match previous {
-        Some(previous) => source.value_schema.defaults = previous.value_schema.defaults.clone(),
+        Some(previous) => {
+            source.value_schema.defaults = previous.value_schema.defaults.clone();
+            source.value_schema.unselected = previous.value_schema.unselected.clone();
+        }
         None => keep_first_defaults(&mut source, &task.schemas)?,
     }
     Ok(source)

@@ -15,7 +15,7 @@ use ottla_sql_dialect::{
 use ottla_sql_iceberg::{LiveFile, MERGE_COLUMNS, Position, Table};
 use ottla_sql_query::{CatalogTopic, Cluster, Recipe, Resources};
 use ottla_sql_sink::Targets;
-use ottla_sql_sink::iceberg::{Era, TableLayout, keep_selected_defaults, position_of, query_of};
+use ottla_sql_sink::iceberg::{Era, TableLayout, note_unselected_defaults, position_of, query_of};
 use tokio::task::block_in_place;
 
 use crate::args::{Sync, TARGET, lake};
@@ -394,7 +394,7 @@ impl Definer<'_> {
             catalog.replace_query(query.revision, query);
         }
         let mut relation = source.relation;
-        keep_selected_defaults(&mut relation, &plan);
+        note_unselected_defaults(&mut relation, &plan);
         let change = catalog.persist(&statement, vec![relation], plan.output);
         let mut change = change
             .map_err(Error::failed)?

@@ -25,7 +25,8 @@ pub(crate) fn with_later_fields(query: &Query, last: &Query) -> Option<Query> {
         let defaults = &mut source.value_schema.defaults;
         defaults.entry(path.clone()).or_insert(default.clone());
         // The old rows have got the later field's default.
-        taken.retain(|it| it != path || default == "null");
+        let is_filled = default != "null" && !later.value_schema.unselected.contains(path);
+        taken.retain(|it| it != path || !is_filled);
     }
     for column in later.columns.iter().filter(|it| it.role == Role::Value) {
         let mut known = source.columns.iter_mut();

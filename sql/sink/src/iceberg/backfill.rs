@@ -78,12 +78,14 @@ impl Selection {
     }
 }
 
-/// Forgets the recorded defaults of the fields that a query's table does not get. If a later query
-/// selects such a field, the rows until then must not get its default.
-pub fn keep_selected_defaults(source: &mut Relation, plan: &StreamingPlan) {
+/// Notes the fields with a recorded default that a query's table does not get. If a later query
+/// selects such a field, the rows until then must not get its default, but stay null.
+pub fn note_unselected_defaults(source: &mut Relation, plan: &StreamingPlan) {
     let selection = Selection::of(plan);
-    let defaults = &mut source.value_schema.defaults;
-    defaults.retain(|path, _| selection.as_ref().is_some_and(|it| it.path(path).is_some()));
+    let is_selected = |path: &str| selection.as_ref().is_some_and(|it| it.path(path).is_some());
+    let schema = &mut source.value_schema;
+    let unselected = schema.defaults.keys().filter(|it| !is_selected(it));
+    schema.unselected.extend(unselected.cloned());
 }
 
 /// The new name of each renamed field, by its dotted path in the query's results. A query that
@@ -135,7 +137,8 @@ pub(super) fn backfill(plan: &StreamingPlan, has_tombstones: bool) -> Backfill {
         // A file that lacks the field already reads as null.
         value.is_valid(0).then(|| (path.to_owned(), value))
     };
-    let defaults = source.value_schema.defaults.iter();
+    let schema = &source.value_schema;
+    let defaults = (schema.defaults.iter()).filter(|it| !schema.unselected.contains(it.0));
     backfill.defaults = defaults.filter_map(parse).collect();
     if has_tombstones || has_raw_values {
         selection

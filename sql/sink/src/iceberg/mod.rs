@@ -37,7 +37,7 @@ use ottla_sql_dialect::ROW_OFFSET;
 pub use ottla_sql_iceberg::{Error as TableError, Offsets, Position, Skipped};
 use ottla_sql_iceberg::{Ledger, Lineage, LiveFile, Maintenance, Table};
 
-pub use self::backfill::keep_selected_defaults;
+pub use self::backfill::note_unselected_defaults;
 pub use self::columns::{TableLayout, table_rows};
 pub use self::definition::Definition;
 pub use self::history::Era;

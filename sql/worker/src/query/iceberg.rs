@@ -12,7 +12,8 @@ use ottla_sql_formats::{Drift, Schemas, TRUNCATION};
 use ottla_sql_query::{CatalogTopic, Configs, Feed, Recipe, Replacer, Replay, stored_offsets};
 use ottla_sql_sink::Commit;
 use ottla_sql_sink::iceberg::{
-    self, Definition, IcebergSink, Reread, Skipped, TableError, TableLayout, keep_selected_defaults,
+    self, Definition, IcebergSink, Reread, Skipped, TableError, TableLayout,
+    note_unselected_defaults,
 };
 use serde_json::json;
 use tokio::task::block_in_place;
@@ -379,7 +380,7 @@ async fn replace(task: &Task, source: Relation) -> Result {
     TableLayout::new(&plan, query.iceberg().expect("only such a sink follows"))
         .map_err(|it| failed(&it))?;
     query.output = plan.output.clone();
-    keep_selected_defaults(&mut query.sources[0], &plan);
+    note_unselected_defaults(&mut query.sources[0], &plan);
     if plan.combines_rows() {
         let taken = replacer
             .take_state(topic.catalog(), &mut query)
