@@ -48,8 +48,8 @@ pub use maintenance::Maintenance;
 pub use mapping::Mapping;
 pub use position::{Offsets, Position, Skipped};
 pub use rows::{
-    Backfill, Cast, Digest, Match, Partitioner, PortableOutput, Restore, conform, digests,
-    field_id, parquet_writer,
+    Backfill, Cast, Digest, Match, Partitioner, PortableOutput, Restore, TextField, conform,
+    digests, field_id, parquet_writer,
 };
 pub use scan::LiveFile;
 pub use settings::MERGE_COLUMNS;

@@ -7,7 +7,7 @@ use datafusion::arrow::datatypes::{Fields, Schema, SchemaRef};
 
 use crate::error::Result;
 use crate::format::{Bindings, Evolution};
-use crate::rows::{Conversion, Match, conform, field_id, text_columns};
+use crate::rows::{Conversion, Match, TextField, conform, field_id};
 
 /// The place of each of a writer's fields in one schema of a table.
 #[derive(Clone)]
@@ -18,7 +18,6 @@ pub struct Mapping {
     keys: Vec<String>,
     bindings: Bindings,
     splits: Vec<String>,
-    text_columns: Vec<usize>,
     /// For a writer of the past, whose fields have got other types since.
     conversion: Option<Conversion>,
 }
@@ -30,9 +29,7 @@ impl Mapping {
         evolution: Evolution,
         conversion: Option<Conversion>,
     ) -> Mapping {
-        let is_converted = |id| !evolution.predecessors.of_field(id).is_empty();
         Mapping {
-            text_columns: text_columns(table.fields(), is_converted),
             written: Arc::new(Schema::new(written)),
             table,
             keys: evolution.keys,
@@ -73,9 +70,10 @@ impl Mapping {
         &self.splits
     }
 
-    /// The indexes of the table's columns in which a conversion may have made a string.
-    pub fn text_columns(&self) -> &[usize] {
-        &self.text_columns
+    /// The fields that the table has converted to strings since the writer's time.
+    pub fn text_fields(&self) -> Vec<TextField> {
+        let of = |it: &Conversion| it.text_fields(self.table.fields(), self.written.fields());
+        self.conversion.as_ref().map(of).unwrap_or_default()
     }
 
     /// The table's columns that identify a row, or `None` if the writer only appends.

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use datafusion::arrow::array::UInt32Array;
-use datafusion::arrow::compute::take_record_batch;
+use datafusion::arrow::array::{RecordBatch, UInt32Array};
+use datafusion::arrow::compute::{concat_batches, take_record_batch};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Schema, SchemaRef};
 
 use crate::error::{Error, Result};
@@ -29,6 +29,9 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 /// The limits for the files that are processed concurrently.
 const ROUND_FILES: usize = 16;
 const ROUND_BYTES: i64 = 256 << 20;
+/// The memory for the rows of a file that share one read of the topic. Another engine may have
+/// sorted the file, and each of its batches then spans all of its offsets.
+const RESTORE_BYTES: usize = 64 << 20;
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The locations of a data file and of its delete files.
@@ -238,7 +241,6 @@ impl Rewrite<'_> {
     /// Stores the live rows of a file with the table's columns.
     fn convert(&self, table: &Table, live: &LiveFile) -> Result<Vec<DataFile>> {
         let stored = live.columns(table)?;
-        let schema = table.schema();
         let file = live.file();
         let spec = table.metadata().spec(file.spec_id)?.spec;
         // A converted value can belong to another partition.
@@ -248,12 +250,7 @@ impl Rewrite<'_> {
         let partitioner = moves.then(|| table.partitioner()).transpose()?;
         let spec_id = partitioner.as_ref().map_or(file.spec_id, |it| it.spec_id());
         let mut writers = BTreeMap::<Partition, SplitWriter<'_>>::new();
-        let texts = (self.conversion).text_columns(schema.fields(), stored.fields());
-        live.read(table, &self.to_read(&stored, &schema), &mut |rows, _| {
-            let mut rows = self.conversion.apply(&rows, &schema)?;
-            if !texts.is_empty() {
-                rows = (self.restore)(rows, self.written, &texts)?;
-            }
+        self.read_converted(table, live, &stored, &mut |rows| {
             let parts = match &partitioner {
                 None => vec![(file.partition.clone(), rows)],
                 Some(partitioner) => {
@@ -276,6 +273,44 @@ impl Rewrite<'_> {
         })?;
         let files = writers.into_values().map(SplitWriter::finish);
         Ok(files.collect::<Result<Vec<_>>>()?.concat())
+    }
+
+    /// Converts the live rows of a file that has the `stored` columns, and passes them to `take`.
+    fn read_converted(
+        &self,
+        table: &Table,
+        live: &LiveFile,
+        stored: &Schema,
+        take: &mut dyn FnMut(RecordBatch) -> Result,
+    ) -> Result {
+        let schema = table.schema();
+        let texts = (self.conversion).text_fields(schema.fields(), stored.fields());
+        let mut flush = |batches: Vec<RecordBatch>| -> Result {
+            if texts.is_empty() || batches.is_empty() {
+                return batches.into_iter().try_for_each(&mut *take);
+            }
+            let rows = concat_batches(&schema, &batches)?;
+            let lengths = Vec::from_iter(batches.into_iter().map(|it| it.num_rows()));
+            let rows = (self.restore)(rows, self.written, &texts)?;
+            // A writer ends a file only between batches.
+            let mut start = 0;
+            lengths.into_iter().try_for_each(|length| {
+                start += length;
+                take(rows.slice(start - length, length))
+            })
+        };
+        let (mut pending, mut bytes) = (Vec::new(), 0);
+        live.read(table, &self.to_read(stored, &schema), &mut |rows, _| {
+            let rows = self.conversion.apply(&rows, &schema)?;
+            bytes += rows.get_array_memory_size();
+            pending.push(rows);
+            if texts.is_empty() || RESTORE_BYTES <= bytes {
+                bytes = 0;
+                flush(std::mem::take(&mut pending))?;
+            }
+            Ok(())
+        })?;
+        flush(pending)
     }
 
     /// A file's own columns, and those of the table whose values its partition may have.

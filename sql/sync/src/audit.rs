@@ -142,8 +142,8 @@ impl<'a> Audit<'a> {
 
     pub async fn run(&self, table: &mut Table, scope: Scope) -> Result<Outcome> {
         let files = block_in_place(|| LiveFile::all(table)).map_err(|it| self.read_failure(it))?;
-        let mappings: Vec<&Mapping> = self.steps.iter().map(|it| &it.mapping).collect();
-        let mut digests = RowDigests::new(&mappings).map_err(Error::failed)?;
+        let queries = Vec::from_iter(self.steps.iter().map(|it| (&it.mapping, &it.starts[..])));
+        let mut digests = RowDigests::new(&queries).map_err(Error::failed)?;
         loop {
             let outcome = self.pass(table, &files, scope, &mut digests).await?;
             if !digests.start_second_pass() {

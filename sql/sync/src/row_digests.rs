@@ -3,13 +3,14 @@
 //! A record with Debezium's placeholder stands for a row with an earlier record's value. A first pass
 //! finds the keys and the columns that have any. A second one then follows only their values.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch};
 use datafusion::arrow::compute::cast;
+use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::datatypes::{DataType, Int32Type, Int64Type};
 use ottla_sql_dialect::{ROW_OFFSET, ROW_PARTITION};
-use ottla_sql_iceberg::{Digest, Error, Mapping, Match, Result, conform, digests};
+use ottla_sql_iceberg::{Digest, Error, Mapping, Match, Result, TextField, conform, digests};
 use ottla_sql_sink::iceberg::{Unchanged, unchanged_values, without_spelling};
 
 use crate::comparison::{Origin, Row};
@@ -28,6 +29,9 @@ pub(crate) struct RowDigests {
     /// The indexes of the columns that any of its queries has written.
     compared: BTreeSet<usize>,
     position: [usize; 2],
+    /// The fields that were converted to strings, with the offsets from which they had that type.
+    /// There are none if the last query still has the former type.
+    converted: BTreeMap<TextField, Option<Vec<i64>>>,
     /// The columns and the keys that have had a placeholder.
     with_placeholders: BTreeSet<usize>,
     values: HashMap<Digest, Vec<Option<Value>>>,
@@ -39,9 +43,14 @@ fn short(digest: &Digest) -> u64 {
 }
 
 impl RowDigests {
-    /// `mappings` are those of the table's queries, the oldest first.
-    pub fn new(mappings: &[&Mapping]) -> Result<RowDigests> {
-        let mapping = *mappings.last().expect("the table has a query");
+    /// Takes the mapping and the first offsets of each of the table's queries, the oldest first.
+    pub fn new(queries: &[(&Mapping, &[i64])]) -> Result<RowDigests> {
+        let (mapping, _) = *queries.last().expect("the table has a query");
+        let mut converted = BTreeMap::new();
+        for (index, (mapping, _)) in queries.iter().enumerate() {
+            let ends = queries.get(index + 1).map(|it| it.1.to_vec());
+            converted.extend((mapping.text_fields().into_iter()).map(|it| (it, ends.clone())));
+        }
         let dropped = |name| {
             Error::Invalid(format!(
                 "the column {name} was dropped, so the table's rows have no records"
@@ -49,9 +58,10 @@ impl RowDigests {
         };
         let column = |name| mapping.column(name).ok_or_else(|| dropped(name));
         Ok(RowDigests {
-            compared: mappings
+            converted,
+            compared: queries
                 .iter()
-                .flat_map(|it| it.all_columns())
+                .flat_map(|it| it.0.all_columns())
                 .flatten()
                 .collect(),
             position: [column(ROW_PARTITION)?, column(ROW_OFFSET)?],
@@ -92,19 +102,16 @@ impl RowDigests {
             None => (positions.clone(), Unchanged::new()),
         };
         let identities = digests(identities.columns())?;
-        let mut columns = rows.columns().to_vec();
-        // The table has its records' text, and an earlier query gives that of a converted value.
-        for &index in self.mapping.text_columns() {
-            columns[index] = without_spelling(&columns[index])?;
-        }
-        let compared = Vec::from_iter(self.compared.iter().map(|it| columns[*it].clone()));
-        let contents = digests(&compared)?;
         let partitions = cast(positions.column(0), &DataType::Int32)?;
         let offsets = cast(positions.column(1), &DataType::Int64)?;
         let positions = partitions
             .as_primitive::<Int32Type>()
             .iter()
             .zip(offsets.as_primitive::<Int64Type>());
+        let positions = Vec::from_iter(positions);
+        let columns = self.comparable(rows, &positions)?;
+        let compared = Vec::from_iter(self.compared.iter().map(|it| columns[*it].clone()));
+        let contents = digests(&compared)?;
         let digest = |(index, (partition, offset)): (usize, (Option<i32>, Option<i64>))| {
             let row = Row {
                 identity: identities[index],
@@ -116,7 +123,8 @@ impl RowDigests {
             };
             (row, false)
         };
-        let mut digested: Vec<(Row, bool)> = positions.enumerate().map(digest).collect();
+        let mut digested: Vec<(Row, bool)> =
+            positions.into_iter().enumerate().map(digest).collect();
         for (column, indexes) in &unchanged {
             for index in indexes {
                 digested[*index].1 = true;
@@ -141,6 +149,32 @@ impl RowDigests {
             }
         }
         Ok(digested)
+    }
+
+    /// In a row from before a conversion, the table has the record's text, and the row's query
+    /// gives that of the converted value. Only there, the spelling does not count.
+    fn comparable(
+        &self,
+        rows: &RecordBatch,
+        positions: &[(Option<i32>, Option<i64>)],
+    ) -> Result<Vec<ArrayRef>> {
+        let mut columns = rows.columns().to_vec();
+        for (field, ends) in &self.converted {
+            let column = &mut columns[field.column];
+            let plain = without_spelling(column, rows.schema_ref().field(field.column), field)?;
+            *column = match ends {
+                // A placeholder carries an old value into a later row.
+                Some(ends) if !self.with_placeholders.contains(&field.column) => {
+                    let is_older = positions.iter().map(|(partition, offset)| {
+                        *offset < partition.and_then(|it| ends.get(it as usize).copied())
+                    });
+                    let is_older = BooleanArray::from(Vec::from_iter(is_older));
+                    zip(&is_older, &plain, &*column)?
+                }
+                _ => plain,
+            };
+        }
+        Ok(columns)
     }
 
     /// Adds the value of one column to a row's content. The table's rows come first.

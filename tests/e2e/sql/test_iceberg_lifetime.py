@@ -278,6 +278,36 @@ def test_conversion_to_a_string_keeps_another_engines_update(server: Broker, lak
     assert lake.verify(code=1)["different"] == 1
 
 
+def test_verify_ignores_spelling_only_in_converted_values(server: Broker, lake: Lake, readers: Readers) -> None:
+    old = b'{"item": {"price": 1.50, "version": "1.10"}}'
+    fill(server, lake.topic, [old, old])
+    lake.sync("--partition-by", "none")
+    lake.sync("--type", "item.price=STRING")
+    append(server, lake.topic, [old, old])
+    lake.sync()
+    assert lake.verify() == {"equal": 4}
+    readers.change(lake.table, """
+        old = table.scan().to_arrow()
+        changes = {1: {"version": "1.1"}, 2: {"price": "1.5"}}
+        changed = [{**it, "item": it["item"] | changes.get(it["ROWOFFSET"], {})} for it in old.to_pylist()]
+        table.overwrite(old.from_pylist(changed, old.schema))
+    """)
+    assert lake.verify(code=1)["different"] == 2
+
+
+def test_conversion_to_a_string_compares_all_digits(server: Broker, lake: Lake, readers: Readers) -> None:
+    number = 12345678901234567890123
+    fill(server, lake.topic, [b'{"id": %d, "rate": 0.10000000000000001}' % number])
+    lake.sync("--partition-by", "none", "--type", "id=DECIMAL(38,0)", "--type", "rate=DOUBLE")
+    readers.change(lake.table, """
+        old = table.scan().to_arrow()
+        table.overwrite(old.from_pylist([{**it, "id": it["id"] + 1} for it in old.to_pylist()], old.schema))
+    """)
+    lake.sync("--type", "id=STRING", "--type", "rate=STRING")
+    assert readers.values(lake.table, "id", "rate") == [(str(number + 1), "0.10000000000000001")]
+    assert lake.verify(code=1)["different"] == 1
+
+
 def test_conversion_splits_a_large_file(server: Broker, lake: Lake, readers: Readers) -> None:
     fill(server, lake.topic, ids(range(9000)))
     lake.sync("--interval", "5m")
@@ -415,6 +445,24 @@ def test_sql_sink_gives_a_record_without_a_field_its_first_default(server: Broke
     append(server, lake.topic, [old])
     lake.await_offsets(4)
     assert readers.duckdb(f"SELECT list(cur ORDER BY ROWOFFSET) AS cur FROM iceberg_scan('{lake.table}')") == [{"cur": ["EUR", "NOK", "NOK", "EUR"]}]
+    assert lake.verify() == {"equal": 4}
+
+
+def test_first_default_reaches_expressions_but_not_the_rows_before_a_selection(server: Broker, service: Service, lake: Lake, readers: Readers) -> None:
+    def order(*defaults: str) -> bytes:
+        fields = [{"name": "id", "type": "int"}, *({"name": "cur", "type": "string", "default": it} for it in defaults)]
+        return avro(server, f"{lake.topic}-value", {"type": "record", "name": "Bill", "fields": fields}, {"id": 1, "cur": "NOK"})
+
+    fill(server, lake.topic, [old := order(), order("EUR"), order("USD")])
+    worker = service.worker("--registry", registry_url(server), "--target", f"lake={lake.table.parent}", "--sink-roll-interval", "50ms")
+    create = f"CREATE OR REPLACE SINK bills WITH (TARGET='lake', TABLE='{lake.topic}', TABLE_FORMAT='ICEBERG') AS SELECT id, cur AS currency"
+    worker.http.run(f"{create} FROM `{lake.topic}`")
+    lake.await_offsets(3)
+    worker.http.run(f"{create}, cur FROM `{lake.topic}`")
+    append(server, lake.topic, [old])
+    lake.await_offsets(4)
+    rows = readers.duckdb(f"SELECT currency AS a, cur AS b FROM iceberg_scan('{lake.table}') ORDER BY ROWOFFSET")
+    assert [(it["a"], it["b"]) for it in rows] == [("EUR", None), ("NOK", None), ("NOK", None), ("EUR", "EUR")]
     assert lake.verify() == {"equal": 4}
 
 

@@ -24,8 +24,20 @@ use crate::format::{Bindings, Predecessors};
 pub type Cast = fn(&str, &ArrayRef, &DataType) -> (ArrayRef, Option<String>);
 
 /// Improves converted rows, in the table's schema, with what only their writer knows. It also gets
-/// the writer's columns with the ids of their places, and the result of `text_columns`.
-pub type Restore<'a> = dyn Fn(RecordBatch, &Fields, &[usize]) -> Result<RecordBatch> + Sync + 'a;
+/// the writer's columns with the ids of their places, and the fields that have become strings.
+pub type Restore<'a> =
+    dyn Fn(RecordBatch, &Fields, &[TextField]) -> Result<RecordBatch> + Sync + 'a;
+
+/// A field of the table in which a conversion makes strings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TextField {
+    /// The index of the column that is or contains the field.
+    pub column: usize,
+    /// The field's id.
+    pub id: i32,
+    /// Whether its former type has a floating-point number, which rounds a record's digits.
+    pub was_float: bool,
+}
 
 /// A writer's rules for the rows that precede a change of its fields.
 #[derive(Clone, Debug)]
@@ -90,25 +102,12 @@ fn ids(columns: &Fields) -> BTreeSet<i32> {
     ids
 }
 
-fn has_text(of: &DataType) -> bool {
+fn contains(of: &DataType, is_wanted: fn(&DataType) -> bool) -> bool {
     match of {
-        DataType::Struct(fields) => fields.iter().any(|it| has_text(it.data_type())),
-        DataType::List(inner) | DataType::Map(inner, _) => has_text(inner.data_type()),
-        other => *other == DataType::Utf8,
+        DataType::Struct(fields) => fields.iter().any(|it| contains(it.data_type(), is_wanted)),
+        DataType::List(inner) | DataType::Map(inner, _) => contains(inner.data_type(), is_wanted),
+        other => is_wanted(other),
     }
-}
-
-/// The indexes of the columns in which a converted field has a string.
-pub(crate) fn text_columns(columns: &Fields, is_converted: impl Fn(i32) -> bool) -> Vec<usize> {
-    let has_converted_text = |index: &usize| {
-        let mut is_found = false;
-        let column = Fields::from(vec![columns[*index].clone()]);
-        visit(&column, "", Bindings::ROOT, &mut |_, _, id, field| {
-            is_found |= is_converted(id) && has_text(field.data_type());
-        });
-        is_found
-    };
-    (0..columns.len()).filter(has_converted_text).collect()
 }
 
 impl Conversion {
@@ -163,13 +162,29 @@ impl Conversion {
             || defaults.any(|(id, (parent, _))| ids.contains(parent) && !ids.contains(id))
     }
 
-    /// The columns of the table that get strings from the replaced fields of a file.
-    pub fn text_columns(&self, table: &Fields, file: &Fields) -> Vec<usize> {
-        let stored = ids(file);
-        text_columns(table, |id| {
-            let predecessors = self.predecessors.of_field(id);
-            predecessors.iter().any(|it| stored.contains(it))
-        })
+    /// The fields of the table that get strings from the replaced fields in `source`, by column.
+    pub fn text_fields(&self, table: &Fields, source: &Fields) -> Vec<TextField> {
+        let mut has_float = BTreeMap::new();
+        visit(source, "", Bindings::ROOT, &mut |_, _, id, it| {
+            has_float.insert(id, contains(it.data_type(), DataType::is_floating));
+        });
+        let mut found = Vec::new();
+        for (column, field) in table.iter().enumerate() {
+            let fields = Fields::from(vec![field.clone()]);
+            visit(&fields, "", Bindings::ROOT, &mut |_, _, id, field| {
+                let former = self.predecessors.of_field(id);
+                if let Some(&was_float) = former.iter().filter_map(|it| has_float.get(it)).max()
+                    && contains(field.data_type(), |it| *it == DataType::Utf8)
+                {
+                    found.push(TextField {
+                        column,
+                        id,
+                        was_float,
+                    });
+                }
+            });
+        }
+        found
     }
 
     pub fn has_replaced_field(&self, columns: &Fields) -> bool {

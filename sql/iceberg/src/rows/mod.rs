@@ -10,8 +10,8 @@ mod parquet_file;
 mod parquet_reader;
 mod partitioner;
 
-pub use self::backfill::{Backfill, Cast, Restore};
-pub(crate) use self::backfill::{Conversion, text_columns};
+pub(crate) use self::backfill::Conversion;
+pub use self::backfill::{Backfill, Cast, Restore, TextField};
 pub use self::column_order::PortableOutput;
 pub use self::conversion::{Match, conform, field_id};
 pub use self::digest::{Digest, digests};

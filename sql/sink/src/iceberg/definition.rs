@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::Fields;
-use ottla_sql_iceberg::Table;
+use ottla_sql_iceberg::{Table, TextField};
 
 use super::columns::TableLayout;
 use super::spelling::{self, Reread};
@@ -44,8 +44,8 @@ pub struct Definition {
 impl Definition {
     /// Gives the table the query's columns, and returns the notes for a user.
     pub(super) fn adapt(&self, table: &mut Table) -> Result<Vec<String>, Error> {
-        let restore = |rows, written: &Fields, columns: &[usize]| match &self.reread {
-            Some(reread) => spelling::restore(&**reread, rows, written, columns),
+        let restore = |rows, written: &Fields, fields: &[TextField]| match &self.reread {
+            Some(reread) => spelling::restore(&**reread, rows, written, fields),
             None => Ok(rows),
         };
         Ok(self.layout.table.adapt(table, &restore, self.report)?)

@@ -142,6 +142,41 @@ fn conversion_survives_a_fault_at_every_step() {
 }
 
 #[test]
+fn batches_of_a_converted_file_share_one_read_of_the_topic() {
+    let mut world = World {
+        price: Some(DataType::Int64),
+        ..World::default()
+    };
+    let targets = world.targets(|_| Fate::Succeeds);
+    let table = world.definition().load(&targets, None).unwrap();
+    let mut sink = IcebergSink::start(&targets, world.definition(), table, None).unwrap();
+    let mut end = 0;
+    while end < 10_000 {
+        let results = world.results(end);
+        sink.write(&results).unwrap();
+        end += results.num_rows() as i64;
+    }
+    let commit = sink.stage(&[("topic".to_owned(), vec![end])].into());
+    sink.publish(&commit.unwrap().unwrap()).unwrap();
+
+    world.price = Some(DataType::Utf8);
+    let mut table = world.definition().load(&targets, None).unwrap();
+    let sizes = std::sync::Mutex::new(Vec::new());
+    let layout = world.definition().layout.table;
+    let notes = layout.adapt(
+        &mut table,
+        &|rows, _, _| {
+            sizes.lock().unwrap().push(rows.num_rows());
+            Ok(rows)
+        },
+        |_| {},
+    );
+    notes.unwrap();
+    assert_eq!(*sizes.lock().unwrap(), [10_000]);
+    assert_eq!(world.check_rows(), end);
+}
+
+#[test]
 fn upserts_and_maintenance_survive_a_fault_at_every_step() {
     check_every_step(|seed| before_compaction(seed, true));
 }

@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    fn results(&self, start: i64) -> RecordBatch {
+    pub fn results(&self, start: i64) -> RecordBatch {
         let offsets = start..start + RECORDS_PER_COMMIT;
         let (keys, tombstones): (Vec<_>, Vec<_>) =
             offsets.clone().map(|it| self.record(it)).unzip();
