@@ -244,6 +244,14 @@ impl<'a> Scene<'a> {
         known.is_some_and(|of| of.open().next().is_some() || self.ledger.died_since(sent.at))
     }
 
+    /// Whether this is a `read_committed` request to a replica whose filled hole holds back the last
+    /// stable offset until its replay.
+    pub fn stops_at_filled_hole(&self, sent: &SentRequest, partition: Partition) -> bool {
+        let replica = self.replica(sent.node, partition);
+        let log = replica.and_then(|it| it.replica()).map(|it| it.log());
+        sent.reads_committed() && log.is_some_and(|it| it.needs_replay())
+    }
+
     /// The logs on a disk.
     pub fn logs(&self, media: &Storage) -> BTreeMap<Partition, LogOnDisk> {
         on_disk::logs(media, &self.ledger.compacted)

@@ -8,6 +8,7 @@ use super::replica::{Corruption, Latent, listed_segments};
 use super::{Harm, paths};
 use crate::draw::Stream;
 use crate::environment::storage::{Storage, raw_path};
+use crate::readers::observer::LogCursor;
 use crate::readers::{journal, on_disk};
 
 /// Deletes whole segments with their indexes and snapshots, everything but the segments, or every
@@ -83,7 +84,8 @@ pub fn roll_back(media: &mut Storage, dir: &str, backup: &Storage) -> Option<Cor
     }
     media.sync_dir(dir).expect(has_space);
     media.raw.sync_dir(&raw_path(disk, "")).expect(has_space);
-    let is_unlisted = has_all_listed(media, dir);
+    // A compaction since the backup has changed the listed sizes, although no record is missing.
+    let is_unlisted = has_all_listed(media, dir) || reaches_listed_end(media, dir);
     Some(Corruption {
         what: format!("{dir} is rolled back"),
         is_unlisted,
@@ -91,6 +93,13 @@ pub fn roll_back(media: &mut Storage, dir: &str, backup: &Storage) -> Option<Cor
         is_producer_state: false,
         latent: None,
     })
+}
+
+fn reaches_listed_end(media: &Storage, dir: &str) -> bool {
+    let entry = on_disk::inventory_entry(&media.durable_image(), dir);
+    let mut cursor = LogCursor::default();
+    cursor.read(media, dir, i64::MAX);
+    entry.unwrap_or_default().log.end.0 <= cursor.offset
 }
 
 /// Whether the directory has all bytes that the inventory lists, so that it reveals no loss.

@@ -205,7 +205,10 @@ fn listed_bytes(media: &Storage, dir: &str, path: &str) -> u64 {
 
 /// The paths and sizes of the segments that the durable inventory lists.
 pub(super) fn listed_segments(media: &Storage, dir: &str) -> BTreeMap<String, u64> {
-    let entry = on_disk::inventory_entry(&media.durable_image(), dir);
+    let durable = media.durable_image();
+    // No inventory applies until the first log directory has one.
+    let applies = on_disk::file_in(&durable, 0, inventory::FILE).is_some();
+    let entry = on_disk::inventory_entry(&durable, dir).filter(|_| applies);
     let segments = entry.unwrap_or_default().log.segments;
     let sizes = segments
         .iter()

@@ -63,6 +63,7 @@ impl Oracle for Offsets {
                 for (sent, named, timestamp, listed) in lookups(seen) {
                     if let Some(partition) = scene.ledger.unambiguous(named)
                         && !scene.may_stop_at_open_transaction(sent, named)
+                        && !scene.stops_at_filled_hole(sent, partition)
                         && scene.is_from_leader(sent, named)
                     {
                         self.lookups.push(Lookup {

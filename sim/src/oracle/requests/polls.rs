@@ -219,9 +219,7 @@ fn readable(
     if is_remote || crate::oracle::storage::tiered::is_tiered(scene, partition) {
         return None;
     }
-    // A filled hole holds back the last stable offset until its replay.
-    let log = replica.and_then(|it| it.replica()).map(|it| it.log());
-    if sent.reads_committed() && log.is_some_and(|it| it.needs_replay()) {
+    if scene.stops_at_filled_hole(sent, partition) {
         return None;
     }
     let book = scene.ledger.books.get(&partition)?;

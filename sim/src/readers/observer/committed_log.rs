@@ -229,6 +229,8 @@ pub struct CommittedLog {
     batches: BTreeMap<i64, Stamp>,
     /// Whether each transaction marker commits, by its producer id and offset.
     markers: BTreeMap<(i64, i64), bool>,
+    /// The offsets that a leader has committed while they were a hole in its own files.
+    pub(super) unread: Vec<Range<i64>>,
     cursor: LogCursor,
 }
 
@@ -377,7 +379,8 @@ impl CommittedLog {
             // A filler also replaces a hole whose batches were corrupt before they were committed.
             let last = || self.batches.range(..found.next_offset).next_back();
             let replaces_nothing = is_empty && last().is_none_or(|(_, it)| it.next_offset <= base);
-            if !replaces_nothing && !committed.is_some_and(matches) {
+            let is_unread = committed.is_none() && self.unread.iter().any(|it| it.contains(&base));
+            if !replaces_nothing && !is_unread && !committed.is_some_and(matches) {
                 return Err(format!(
                     "has {found:?} at offset {base}, where {committed:?} is committed"
                 ));

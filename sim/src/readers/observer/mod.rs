@@ -197,6 +197,13 @@ impl PartitionTruth {
         if high_watermark <= self.log.end() || self.unclean {
             return None;
         }
+        let mut logs = leader.broker.into_iter().flat_map(|it| it.logs());
+        let replica = logs.find(|it| Partition::of(it) == partition);
+        let holes =
+            (replica.and_then(|it| it.replica()).into_iter()).flat_map(|it| it.log().holes());
+        let from = self.log.end();
+        let holes = holes.map(|it| it.start.0.max(from)..it.end.0.min(high_watermark));
+        self.log.unread.extend(holes.filter(|it| !it.is_empty()));
         let batches = self.log.extend(leader.media, high_watermark);
         if !is_current {
             self.current_since = None;
