@@ -9,7 +9,13 @@ pub const PARTITION_BUFFERED_BYTES: usize = 16 << 20;
 /// The size of a fetch response. A broker has one fetch at a time, so this bounds its rate.
 pub const FETCH_BYTES: usize = 16 << 20;
 
-/// A partition's part of it.
+/// The size to which a source's quota can shrink it. A broker returns a larger first batch anyway.
+pub const LEAST_FETCH_BYTES: usize = 16 << 10;
+
+/// The responses without throttling after which a shrunk fetch doubles again.
+pub const FETCHES_BEFORE_GROWTH: u32 = 16;
+
+/// A partition's part of [`FETCH_BYTES`].
 pub const PARTITION_FETCH_BYTES: usize = 8 << 20;
 
 /// How long the source holds an idle fetch. A partition that becomes ready waits for that one.

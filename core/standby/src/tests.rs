@@ -338,6 +338,36 @@ fn batch_of_a_later_epoch_remains_an_obstacle() {
 }
 
 #[test]
+fn fetch_shrinks_until_it_fits_the_quota_and_grows_without_it() {
+    let mut pump = Pump::new(Settings::default());
+    pump.follow(topic(1, false));
+    let mut sizes = Vec::new();
+    for step in 0..200 {
+        let now = Time::ZERO.after_ms(step * 50);
+        for call in pump.poll(now) {
+            let mut response = log_of(0, &[]).response_to(&call);
+            if let Message::Fetch(request) = &call.request.0 {
+                sizes.push(request.max_bytes as usize);
+                if step < 10 && 500_000 < request.max_bytes {
+                    let dropped = FetchResponse {
+                        throttle_time_ms: 1,
+                        ..FetchResponse::default()
+                    };
+                    let mut w = Writer::new();
+                    dropped.encode(&mut w, response.version).unwrap();
+                    response.body = w.finish().0.to_vec().into();
+                }
+            }
+            pump.on_response(now, call.id, Ok(response));
+        }
+    }
+    assert_eq!(sizes[..5], [16 << 20, 4 << 20, 1 << 20, 1 << 18, 1 << 18]);
+    assert_eq!(sizes.last(), Some(&crate::limits::FETCH_BYTES));
+    let warnings = pump.take_warnings();
+    assert!(matches!(&warnings[..], [it] if it.contains("consumer_byte_rate")));
+}
+
+#[test]
 fn fingerprint_tells_compaction_from_another_history() {
     let last = Fingerprint::of(&Batch::parse(&batch(&[5, 6, 7], b"a")).unwrap()).unwrap();
     let agrees = |offsets: &[i64], value: &[u8]| {

@@ -11,6 +11,7 @@ use ottla_machine::{CollectBTree, Time, plant};
 
 use crate::call::{Call, Message, Request, Side};
 use crate::layout::Layout;
+use crate::limits::{FETCH_BYTES, FETCHES_BEFORE_GROWTH, LEAST_FETCH_BYTES};
 use crate::marks::{Marks, Reached};
 use crate::partition::Partition;
 use crate::progress::{Progress, Settings, Topic, Totals};
@@ -48,6 +49,30 @@ struct Fetcher {
     not_before: Time,
     /// The slot with which the next fetch starts. The broker fills its response in that order.
     first: u64,
+    /// The size limit of a fetch, while a quota keeps it below [`FETCH_BYTES`].
+    quota_bytes: Option<usize>,
+    /// The responses without throttling since that limit last changed.
+    unthrottled: u32,
+}
+
+impl Fetcher {
+    fn max_bytes(&self) -> usize {
+        self.quota_bytes.unwrap_or(FETCH_BYTES)
+    }
+
+    /// Kafka drops a response that would exceed the quota, so the same fetch may never succeed.
+    fn on_dropped(&mut self) {
+        self.quota_bytes = Some((self.max_bytes() / 4).max(LEAST_FETCH_BYTES));
+        self.unthrottled = 0;
+    }
+
+    fn on_unthrottled(&mut self) {
+        self.unthrottled += 1;
+        if FETCHES_BEFORE_GROWTH <= self.unthrottled {
+            self.quota_bytes = Some(2 * self.max_bytes()).filter(|it| *it < FETCH_BYTES);
+            self.unthrottled = 0;
+        }
+    }
 }
 
 /// Copies partitions. Call [`Pump::poll`] after any other method, and at [`Pump::deadline`].
@@ -66,6 +91,8 @@ pub struct Pump {
     last_number: u64,
     /// The time at which the rate covers all fetched bytes.
     throttled_until: Time,
+    /// Whether a warning has named the source's quota.
+    has_met_quota: bool,
     unsent: Vec<Call>,
     deadline: Option<Time>,
     totals: Totals,

@@ -16,7 +16,7 @@ use ottla_protocol::messages::{DeleteRecordsRequest, FetchRequest, ListOffsetsRe
 use super::{Broker, InFlight, Pump, Purpose};
 use crate::call::{Call, Copies, Message, Side};
 use crate::limits::{
-    APPEND_BYTES, APPENDS, BUFFERED_BYTES, FETCH_BYTES, FETCH_INTERVAL_MS, FETCH_WAIT_MS,
+    APPEND_BYTES, APPENDS, BUFFERED_BYTES, FETCH_INTERVAL_MS, FETCH_WAIT_MS,
     PARTITION_BUFFERED_BYTES, REPLICATION_TIMEOUT_MS,
 };
 use crate::partition::{Partition, Stage};
@@ -253,7 +253,7 @@ impl Pump {
         let request = FetchRequest {
             max_wait_ms: if confirms_gap { 0 } else { FETCH_WAIT_MS },
             min_bytes: 1,
-            max_bytes: share.clamp(1, FETCH_BYTES as u64) as i32,
+            max_bytes: share.clamp(1, fetcher.max_bytes() as u64) as i32,
             topics: topics.collect(),
             ..FetchRequest::default()
         };

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{ErrorCode, Records, Uuid};
 
-use super::{InFlight, Pump, Purpose};
+use super::{Broker, InFlight, Pump, Purpose};
 use crate::call::{Response, Side};
 use crate::limits::{BACKOFF_MS, BURST_MS};
 use crate::partition::{Fetched, Partition, Stage};
@@ -165,6 +165,9 @@ impl Pump {
         let buffer = result.as_ref().map_or(Bytes::new(), |it| it.body.clone());
         let response = result.and_then(|it| it.decode(FetchResponse::decode));
         let is_throttled = response.as_ref().is_ok_and(|it| 0 < it.throttle_time_ms);
+        if let Ok(response) = &response {
+            self.adapt_to_quota(call.broker, response);
+        }
         let entries = response.as_ref().map_err(String::clone);
         let entries = entries.and_then(|it| fetched_records(it, &buffer));
         let mut starved = None;
@@ -210,6 +213,21 @@ impl Pump {
             let unused_since = Time(now.0.saturating_sub(BURST_MS * 1_000_000));
             let cost = Duration::from_secs_f64(buffer.len() as f64 / rate.get() as f64);
             self.throttled_until = self.throttled_until.max(unused_since).after(cost);
+        }
+    }
+
+    fn adapt_to_quota(&mut self, broker: Broker, response: &FetchResponse<'_>) {
+        let fetcher = self.fetchers.entry(broker).or_default();
+        if response.throttle_time_ms <= 0 {
+            fetcher.on_unthrottled();
+        } else if response.responses.is_empty() {
+            fetcher.on_dropped();
+            if !std::mem::replace(&mut self.has_met_quota, true) {
+                let (side, node) = broker;
+                self.warnings.push(format!(
+                    "{side}: broker {node} limits the copy with the quota consumer_byte_rate"
+                ));
+            }
         }
     }
 
