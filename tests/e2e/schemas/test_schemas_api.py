@@ -196,9 +196,16 @@ def test_normalization_ignores_the_order_of_properties(registry, name):
     one, other = closed(a="string", b="string"), closed(b="string", a="string")
     registered = registry.post(f"/subjects/{name}/versions?normalize=true", one)
     assert registry.post(f"/subjects/{name}?normalize=true", other)["id"] == registered["id"]
-    assert registry.error("POST", f"/subjects/{name}", other).code == 40403
     registry.put(f"/config/{name}", normalize=True)
     assert registry.register(name, other) == registered
+
+
+def test_lookup_ignores_an_order_that_a_registration_keeps(registry, name):
+    one, other = closed(b="string", a="string"), closed(a="string", b="string")
+    registered = registry.register(name, one)
+    assert registry.post(f"/subjects/{name}", other)["id"] == registered["id"]
+    assert registry.register(name, other)["id"] != registered["id"]
+    assert registry.post(f"/subjects/{name}", one)["id"] == registered["id"]
 
 
 def test_import_keeps_ids_versions_and_text(registry, name, order):

@@ -11,7 +11,7 @@ use super::compatibility;
 use super::decision::Decision;
 use super::delete::{require_unreferenced, retire};
 use super::parser::{Parser, invalid, missing};
-use super::request::{Candidate, SchemaRequest};
+use super::request::{Candidate, Reordered, SchemaRequest};
 use super::select::{self, invalid_version, schema_not_found, validate_subject};
 use super::settings::require_writable;
 use crate::error::{Code, Result, quoted};
@@ -33,7 +33,7 @@ pub fn lookup(
     };
     let found = [true, false]
         .into_iter()
-        .find_map(|it| candidate.find(state, parser, &versions, it));
+        .find_map(|it| candidate.find(state, parser, &versions, it, Reordered::Any));
     if found.is_none() {
         candidate.validate(state, parser, subject, request)?;
     }
@@ -92,7 +92,7 @@ pub fn register(
         && config.override_metadata.is_none()
         && config.default_rule_set.is_none()
         && config.override_rule_set.is_none();
-    let find = |as_sent| candidate.find(state, parser, &eligible, as_sent);
+    let find = |as_sent| candidate.find(state, parser, &eligible, as_sent, Reordered::Normalized);
     if let Some(existing) = adds_nothing
         .then(|| find(true))
         .flatten()

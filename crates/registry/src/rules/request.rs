@@ -153,6 +153,16 @@ pub(super) fn check_contract_size(what: &str, value: &impl Serialize) -> Result<
     check_size(what, json.len(), CONTRACT_BYTES)
 }
 
+/// The versions that match a request without `normalize` although their properties have another
+/// order. Karapace sorts what it stores, so no producer sends the text that was imported from it.
+#[derive(Clone, Copy)]
+pub(super) enum Reordered {
+    /// All, because a lookup would otherwise fail.
+    Any,
+    /// Only those stored in the normalized order. A registration may mean to change any other.
+    Normalized,
+}
+
 /// A valid schema as a subject would store it.
 pub(super) struct Candidate {
     /// The canonical text, with the metadata and rules after inheritance.
@@ -255,6 +265,7 @@ impl Candidate {
         parser: &Parser,
         versions: &[&'a Version],
         as_sent: bool,
+        reordered: Reordered,
     ) -> Option<&'a Version> {
         let (metadata, rules) = match as_sent {
             true => (&self.sent.0, &self.sent.1),
@@ -269,7 +280,7 @@ impl Candidate {
             metadata.set_version(0);
         }
         let rules = rules.clone().unwrap_or_default().with_defaults();
-        let mut similar = versions.iter().rev().copied().filter(|version| {
+        let similar = versions.iter().rev().copied().filter(|version| {
             let stored = &version.entry.content;
             stored.format == self.content.format
                 && Metadata::finds(&metadata, &stored.metadata)
@@ -281,9 +292,18 @@ impl Candidate {
         let identical = similar.clone().filter(is_identical);
         let identical =
             identical.min_by_key(|it| (it.deleted, it.entry.content.metadata != metadata));
-        identical.or_else(|| {
-            let is_equivalent = self.equivalence(state, parser);
-            similar.find(|it| is_equivalent(&it.entry))
+        let equivalent = |normalize, form| {
+            let is_equivalent = self.equivalence(state, parser, normalize, form);
+            similar.clone().find(|it| is_equivalent(&it.entry))
+        };
+        let found = identical.or_else(|| match self.normalize {
+            true => equivalent(true, Form::Normalized),
+            false => equivalent(false, Form::Canonical),
+        });
+        found.or_else(|| match reordered {
+            _ if self.normalize => None,
+            Reordered::Any => equivalent(true, Form::Normalized),
+            Reordered::Normalized => equivalent(true, Form::Canonical),
         })
     }
 
@@ -295,11 +315,18 @@ impl Candidate {
 
     /// Tests whether a stored text is this schema in another layout, as after an import, or is the
     /// same Avro schema with references where this one has their definitions.
-    fn equivalence(&self, state: &State, parser: &Parser) -> impl Fn(&Arc<Entry>) -> bool {
-        let own = (&*self.content.text, parser.fingerprint(&self.content.text));
-        let (form, resolved) = match self.normalize {
-            true => (Form::Normalized, Form::NormalizedResolved),
-            false => (Form::Canonical, Form::Resolved),
+    fn equivalence(
+        &self,
+        state: &State,
+        parser: &Parser,
+        normalize: bool,
+        form: Form,
+    ) -> impl Fn(&Arc<Entry>) -> bool {
+        let text = self.parsed.text(normalize);
+        let own = (text, parser.fingerprint(text));
+        let resolved = match form {
+            Form::Normalized => Form::NormalizedResolved,
+            _ => Form::Resolved,
         };
         move |stored| match self.has_references(&stored.content) {
             true => parser.has_text(state, stored, form, own),
