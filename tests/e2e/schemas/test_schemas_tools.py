@@ -82,22 +82,25 @@ def running(cli: Cli, *arguments: object) -> Iterator[subprocess.Popen[bytes]]:
 
 
 @contextmanager
-def minimal_registry(site: Site) -> Iterator[str]:
-    """A read-only view of a registry without the list of schemas, modes, GUIDs and deletion marks."""
+def foreign_registry(site: Site, route: Callable[[str], str | None]) -> Iterator[str]:
+    """A read-only view of a registry without GUIDs and deletion marks. `route` replaces or drops a path."""
+
+    def strip(body: Any) -> Any:
+        if isinstance(body, list):
+            return [strip(it) for it in body]
+        return {name: value for name, value in body.items() if name not in ("guid", "deleted")} if isinstance(body, dict) else body
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             status, body = 404, {"message": "Not found"}
-            if not self.path.startswith(("/schemas?", "/mode")):
+            if path := route(self.path):
                 try:
-                    status, body = 200, site.get(self.path)
+                    status, body = 200, site.get(path)
                 except urllib.error.HTTPError as error:
                     status, body = error.code, json.load(error)
-            if isinstance(body, dict):
-                body = {name: value for name, value in body.items() if name not in ("guid", "deleted")}
             self.send_response(status)
             self.end_headers()
-            self.wfile.write(json.dumps(body).encode())
+            self.wfile.write(json.dumps(strip(body)).encode())
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=[0.02]).start()
@@ -357,7 +360,7 @@ def test_mirror_follows_a_registry_with_a_minimal_api(pair: list[Site]) -> None:
     for fields in ([ID], [ID, NOTE]):
         old.register("orders", avro(*fields))
     old("schema", "delete", "orders", 2, "--yes")
-    with minimal_registry(old) as url:
+    with foreign_registry(old, lambda path: None if path.startswith(("/schemas?", "/mode")) else path) as url:
         assert [it["version"] for it in old.json("schema", "list", "--registry", url)] == [1]
         mirror = ["mirror", "--registry", url, "--to-registry", new.url]
         with running(old, *mirror):
@@ -365,6 +368,49 @@ def test_mirror_follows_a_registry_with_a_minimal_api(pair: list[Site]) -> None:
         old.register("later", '"int"')
         assert "Verified 3 schema versions" in old(*mirror, "--cutover")
     assert new.get("/schemas?deleted=true") == old.get("/schemas?deleted=true")
+
+
+@pytest.mark.parametrize("listing", ["inverted", "all", "live"])
+def test_mirror_keeps_soft_deletions_that_the_list_of_schemas_gets_wrong(pair: list[Site], listing: str) -> None:
+    """Karapace's list is the inverted one."""
+    old, new = pair
+    for fields in ([ID], [ID, NOTE]):
+        old.register("orders", avro(*fields))
+    old.register("retired", '"int"')
+    old("schema", "delete", "orders", 2, "--yes")
+    old("schema", "delete", "retired", "--yes")
+
+    def route(path: str) -> str:
+        has_deleted = {"inverted": "deleted=true" not in path, "all": True, "live": False}[listing]
+        return f"/schemas?deleted={str(has_deleted).lower()}" if path.startswith("/schemas?") else path
+    with foreign_registry(old, route) as url:
+        assert "Verified 3 schema versions" in old("mirror", "--registry", url, "--to-registry", new.url, "--cutover")
+    assert new.get("/schemas?deleted=true") == old.get("/schemas?deleted=true")
+
+
+def test_producer_finds_its_schema_after_a_cutover_from_a_registry_that_sorts(pair: list[Site]) -> None:
+    old, new = pair
+    decimal = {"type": "bytes", "scale": 2, "precision": 10, "logicalType": "decimal"}
+    schemas = {"AVRO": json.loads(avro({"name": "price", "type": decimal})),
+               "JSON": {"type": "object", "properties": {"name": {"type": "string"}, "age": {"type": "integer"}}}}
+    for kind, schema in schemas.items():
+        Registry(old.node).register(kind, {"schemaType": kind, "schema": json.dumps(schema, sort_keys=True)})
+    old("mirror", "--to-registry", new.url, "--cutover")
+    for route in ("", "/versions"):
+        found = [Registry(new.node).post(f"/subjects/{kind}{route}", {"schemaType": kind, "schema": json.dumps(it)}) for kind, it in schemas.items()]
+        assert [it["id"] for it in found] == [1, 2]
+
+
+def test_registry_reuses_no_uncopied_id_after_a_disaster(pair: list[Site]) -> None:
+    old, new = pair
+    old.register("copied", '"int"')
+    with running(old, "mirror", "--to-registry", new.url):
+        wait_until(lambda: new.get("/subjects"), "the copy", DEADLINE_SECONDS, 0.1)
+    assert old.register("uncopied", '"long"') == 2
+    for _ in range(2):
+        new("schema", "mode", "--set", "READWRITE")
+    assert new.register("later", '"string"') == 100_002
+    assert new.get("/subjects?deleted=true") == ["copied", "later"]
 
 
 def test_mirror_handles_aliases_and_reserves_deleted_ids(pair: list[Site]) -> None:

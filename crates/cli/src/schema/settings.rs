@@ -2,6 +2,7 @@
 
 use clap::Args;
 use ottla_machine::quoted;
+use ottla_operations::mirror::skip_uncopied_ids;
 use ottla_operations::schemas::{self, LEVELS, Setting, optional};
 use ottla_schema_client::Registry;
 use serde_json::json;
@@ -70,6 +71,14 @@ pub(super) fn mode(arguments: &Mode, registry: &Registry, cx: &Context) -> Resul
     if let Some(mode) = &arguments.set {
         cx.resolved()?.check_writable()?;
         let (mode, force) = (mode.to_ascii_uppercase(), arguments.force);
+        if subject.is_none()
+            && mode != "IMPORT"
+            && let Some(id) = skip_uncopied_ids(registry)?
+        {
+            cx.out.note(format!(
+                "New schemas get ids from {id}, because records may have lower ones that were never imported."
+            ));
+        }
         match registry.set_mode(subject, &mode, force) {
             Err(why) if mode == "IMPORT" && !force && why.code == Some(NOT_PERMITTED) => {
                 return Err(Error::from(why).hint("Add --force to keep the existing schemas."));

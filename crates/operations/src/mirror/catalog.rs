@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_machine::{CollectBTree, quoted};
-use ottla_schema_client::{Error, Listing, Registry, Version};
+use ottla_schema_client::{Config, Error, Listing, Registry, Version, Which};
 
 use super::failure::{Failure, Result};
-use crate::schemas;
+use crate::schemas::{if_served, optional};
 
 /// A subject and a version number.
 pub(super) type Key = (String, i32);
@@ -49,23 +49,77 @@ pub(super) fn name(version: &Version) -> String {
     )
 }
 
+pub(super) fn has_alias(config: &Option<Config>) -> bool {
+    let alias = config
+        .as_ref()
+        .and_then(|it| it.other.get("alias")?.as_str());
+    alias.is_some_and(|it| !it.is_empty())
+}
+
 impl Catalog {
-    pub(super) fn read(registry: &Registry) -> std::result::Result<Catalog, Error> {
-        let list = |deleted| {
-            let listing = Listing {
-                deleted,
-                ..Listing::default()
-            };
-            schemas::list(registry, &listing)
+    /// `GET /schemas` is quick, but only the routes under `/subjects` are right in all registries:
+    /// Karapace inverts its `deleted`, and a page can miss a version. Those routes therefore decide
+    /// wherever the two listings differ, and for all subjects if `is_thorough`.
+    pub(super) fn read(
+        registry: &Registry,
+        is_thorough: bool,
+    ) -> std::result::Result<Catalog, Error> {
+        let listing = |deleted| Listing {
+            deleted,
+            ..Listing::default()
         };
-        // Older registries do not mark deleted versions. In this order of the two listings, a new
-        // version cannot look deleted.
-        let mut all = list(true)?;
-        all.iter_mut().for_each(|it| it.deleted = true);
-        all.extend(list(false)?);
-        Ok(Catalog(
-            all.into_iter().map(|it| (key(&it), it)).collect_btree(),
-        ))
+        let all = if_served(registry.schemas(&listing(true)))?;
+        let is_thorough = is_thorough || all.is_none();
+        let live = if_served(registry.schemas(&listing(false)))?;
+        let mut catalog = Catalog::default();
+        let mut unconfirmed = BTreeSet::new();
+        for (versions, deleted) in [(all, true), (live, false)] {
+            for version in versions.into_iter().flatten() {
+                let key = key(&version);
+                if !unconfirmed.remove(&key) {
+                    unconfirmed.insert(key.clone());
+                }
+                catalog.0.insert(key, Version { deleted, ..version });
+            }
+        }
+        let mut subjects: BTreeSet<_> = unconfirmed.into_iter().map(|it| it.0).collect_btree();
+        if is_thorough {
+            subjects.extend(catalog.subjects().into_iter().map(String::from));
+            let listed = registry.subjects(&listing(true))?.into_iter();
+            // Confluent's registry also lists the subjects of other contexts here.
+            subjects.extend(listed.filter(|it| !it.starts_with(":.")));
+        }
+        for subject in subjects {
+            catalog.correct(registry, &subject)?;
+        }
+        Ok(catalog)
+    }
+
+    /// Gives a subject the versions and the deletions that its own routes report.
+    fn correct(&mut self, registry: &Registry, subject: &str) -> std::result::Result<(), Error> {
+        let mut reported = BTreeMap::new();
+        // In this order, a new version cannot look deleted.
+        for deleted in [true, false] {
+            let numbers = optional(registry.versions(subject, deleted))?;
+            reported.extend(numbers.into_iter().flatten().map(|it| (it, deleted)));
+        }
+        let range = (subject.to_owned(), i32::MIN)..=(subject.to_owned(), i32::MAX);
+        let listed = self.0.range(range.clone());
+        let listed = listed.map(|(_, it)| (it.version, it.deleted));
+        // An alias redirects those routes to another subject.
+        if listed.eq(reported.clone()) || has_alias(&registry.config(Some(subject), false)?) {
+            return Ok(());
+        }
+        let mut listed: BTreeMap<_, _> = self.0.extract_if(range, |_, _| true).collect_btree();
+        for (number, deleted) in reported {
+            let key = (subject.to_owned(), number);
+            let version = match listed.remove(&key) {
+                Some(version) => Some(version),
+                None => optional(registry.version(subject, Which::Number(number), true))?,
+            };
+            (self.0).extend(version.map(|it| (key, Version { deleted, ..it })));
+        }
+        Ok(())
     }
 
     pub(super) fn subjects(&self) -> BTreeSet<&str> {

@@ -13,17 +13,16 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_machine::{CollectBTree, quoted};
-use ottla_schema_client::{Config, Definition, Error, ErrorKind, Format, Registry, Version, Which};
+use ottla_schema_client::{Config, Definition, Error, ErrorKind, Registry, Version, Which};
 use serde::Serialize;
 
-use super::catalog::{Catalog, Step, name};
+use super::catalog::{Catalog, Step, has_alias, name};
 use super::failure::{Failure, Result, Scope};
+use super::schema_ids::{PLACEHOLDER, highest_id, remove_placeholder, reserve};
 use crate::schemas::{if_served, optional};
 use crate::units::count;
 
 const IMPORT: &str = "IMPORT";
-/// The subject of a schema that exists only for a moment, to reserve an id.
-const PLACEHOLDER: &str = "_ottla_reserved_id";
 
 /// The changes that a pass has made, or would make.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -130,9 +129,9 @@ impl Registries {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn compare(&self) -> Result<(Catalog, Catalog)> {
-        let source = on_source(Catalog::read(&self.source))?;
-        let target = on_target(Catalog::read(&self.target))?;
+    pub(super) fn compare(&self, is_thorough: bool) -> Result<(Catalog, Catalog)> {
+        let source = on_source(Catalog::read(&self.source, is_thorough))?;
+        let target = on_target(Catalog::read(&self.target, is_thorough))?;
         source.check_conflicts(&target, |ours, theirs| self.is_same(ours, theirs))?;
         Ok((source, target))
     }
@@ -172,7 +171,7 @@ impl Registries {
 
     /// The changes that [`Registries::copy`] would make.
     pub(super) fn plan(&self) -> Result<SchemaChanges> {
-        let (source, target) = self.compare()?;
+        let (source, target) = self.compare(true)?;
         let (steps, changed_levels) = match self.is_live(&source, &target)? {
             true => (source.additions(&target), 0),
             false => (source.steps(&target), self.levels(&source)?.len()),
@@ -187,9 +186,9 @@ impl Registries {
         })
     }
 
-    /// Makes one pass. The levels take two requests for each subject.
-    pub(super) fn copy(&self, with_levels: bool) -> Result<SchemaChanges> {
-        let (source, target) = self.compare()?;
+    /// Makes one pass. A thorough one includes the levels, and takes some requests for each subject.
+    pub(super) fn copy(&self, is_thorough: bool) -> Result<SchemaChanges> {
+        let (source, target) = self.compare(is_thorough)?;
         let mut changes = SchemaChanges {
             ids: source.0.values().map(|it| it.id).collect(),
             is_live: self.is_live(&source, &target)?,
@@ -200,12 +199,11 @@ impl Registries {
         }
         let mut opened = BTreeSet::new();
         for step in source.steps(&target) {
-            self.confirm(step.version(), &target)?;
             changes.has_locked |= self.open(Some(&step.version().subject), &mut opened)?;
             self.apply(step, &mut changes)?;
         }
         // This comes last, because deleting a subject's last version deletes its configuration.
-        if with_levels {
+        if is_thorough {
             for (subject, config) in self.levels(&source)? {
                 changes.has_locked |= self.open(subject.as_deref(), &mut opened)?;
                 self.configure(subject.as_deref(), config)?;
@@ -225,7 +223,6 @@ impl Registries {
         let mut configured = target.subjects();
         for step in source.additions(target) {
             let subject = step.version().subject.as_str();
-            self.confirm(step.version(), target)?;
             self.while_importing(subject, || {
                 if self.remove_alias(subject)? {
                     configured.remove(subject);
@@ -275,25 +272,6 @@ impl Registries {
             on_target(self.target.delete_config(Some(subject)))?;
         }
         Ok(has_alias)
-    }
-
-    /// Fails if a step would delete or revive a version on the strength of a wrong listing.
-    fn confirm(&self, version: &Version, target: &Catalog) -> Result {
-        let exists = (target.0).contains_key(&(version.subject.clone(), version.version));
-        if (version.deleted || exists) && self.has_changed(version)? {
-            let why = format!("source registry: {} has just changed", name(version));
-            return Err(Failure::retry(why));
-        }
-        Ok(())
-    }
-
-    /// Whether the source contradicts its listing, which can miss a live version between two pages
-    /// or be out of date. An alias redirects the request, so the listing has to do for its subject.
-    fn has_changed(&self, version: &Version) -> Result<bool> {
-        let (subject, which) = (&version.subject, Which::Number(version.version));
-        let live = on_source(optional(self.source.version(subject, which, false)))?;
-        Ok(live.is_none() != version.deleted
-            && !has_alias(&on_source(self.source.config(Some(subject), false))?))
     }
 
     fn apply(&self, step: Step<'_>, changes: &mut SchemaChanges) -> Result {
@@ -377,31 +355,15 @@ impl Registries {
     }
 
     /// Keeps the target from assigning the ids that the source has deleted permanently, because
-    /// records may still have them. The API can raise the highest id only through an import.
+    /// records may still have them.
     fn reserve_ids(&self, source: &Catalog, target: &Catalog, is_live: bool) -> Result {
         let id = on_source(highest_id(&self.source, source))?;
         let is_behind = on_target(highest_id(&self.target, target))? < id;
         // An interrupted cutover may have left the placeholder.
-        let remove = || {
-            [false, true].into_iter().try_for_each(|permanent| {
-                on_target(optional(self.target.delete_subject(PLACEHOLDER, permanent))).map(drop)
-            })
-        };
         if target.subjects().contains(PLACEHOLDER) {
-            remove()?;
+            on_target(remove_placeholder(&self.target))?;
         }
-        let reserve = || {
-            let text = format!(r#"{{"type":"fixed","name":"Reserved{id}","size":1}}"#);
-            on_target(self.target.import(&Version {
-                subject: PLACEHOLDER.into(),
-                version: 1,
-                id,
-                guid: None,
-                deleted: false,
-                definition: Definition::new(Format::Avro, text),
-            }))?;
-            remove()
-        };
+        let reserve = || on_target(reserve(&self.target, id));
         match (is_behind, is_live) {
             (false, _) => Ok(()),
             (true, true) => self.while_importing(PLACEHOLDER, reserve),
@@ -414,7 +376,7 @@ impl Registries {
     /// Verifies the copy, gives the subjects their modes, and ends the target's import mode.
     pub(super) fn finish(&self) -> Result<SchemaCutover> {
         self.memory().equivalent.clear();
-        let (source, target) = self.compare()?;
+        let (source, target) = self.compare(true)?;
         let is_live = self.is_live(&source, &target)?;
         let versions = source.steps(&target).into_iter();
         let mut differences: Vec<_> = versions.map(|it| name(it.version())).collect();
@@ -456,23 +418,6 @@ impl Registries {
             ignored_settings: self.memory().ignored.iter().cloned().collect(),
             kept_differences: differences,
         })
-    }
-}
-
-fn has_alias(config: &Option<Config>) -> bool {
-    let alias = config
-        .as_ref()
-        .and_then(|it| it.other.get("alias")?.as_str());
-    alias.is_some_and(|it| !it.is_empty())
-}
-
-/// The highest id that a registry has assigned, as far as it reports that.
-fn highest_id(registry: &Registry, catalog: &Catalog) -> std::result::Result<i32, Error> {
-    match catalog.0.values().map(|it| it.id).max() {
-        Some(id) => Ok(if_served(registry.highest_id(id))?
-            .flatten()
-            .map_or(id, |it| it.max(id))),
-        None => Ok(0),
     }
 }
 

@@ -78,7 +78,7 @@ impl SchemaCopy {
 
     /// Fails if the registries conflict. It changes nothing.
     pub(super) async fn check(&self) -> Result {
-        self.call(|it| it.compare().map(drop)).await
+        self.call(|it| it.compare(false).map(drop)).await
     }
 
     /// Copies only the registry, until a failure that waiting cannot fix.
@@ -102,11 +102,14 @@ impl SchemaCopy {
         self.call(Registries::finish).await
     }
 
+    pub(super) fn is_due(&self) -> bool {
+        self.state().due.is_none_or(|due| due <= Instant::now())
+    }
+
     /// Makes a pass if one is due, and reports all passes since the last call.
     pub(super) async fn follow(&self, observer: Observer<'_>) -> Result {
         let start = Instant::now();
-        let is_due = self.state().due.is_none_or(|due| due <= start);
-        if is_due {
+        if self.is_due() {
             // A failed pass rests too, or its timeouts would leave no time for the records.
             let result = self.pass(true).await;
             let rest = (REST * start.elapsed()).clamp(INTERVAL, LONGEST_INTERVAL);
@@ -137,10 +140,10 @@ impl SchemaCopy {
         Ok(())
     }
 
-    async fn pass(&self, with_levels: bool) -> Result {
-        let changes = self.call(move |it| it.copy(with_levels)).await?;
+    async fn pass(&self, is_thorough: bool) -> Result {
+        let changes = self.call(move |it| it.copy(is_thorough)).await?;
         let mut state = self.state();
-        if with_levels {
+        if is_thorough {
             state.checked.clear();
         }
         state
