@@ -147,6 +147,7 @@ impl Arguments {
             recopy: self.recopy.clone(),
             throttle: self.throttle.0.and_then(NonZeroU64::new),
             reread: self.reread,
+            keep_offsets: self.keep_offsets,
         }
     }
 

@@ -68,7 +68,13 @@ pub(crate) fn run(arguments: &Promote, cx: &Context) -> Result {
     report(&promotion, cx)?;
     let opened = opened.ok_or_else(|| unfinished(Error::failed("interrupted")))?;
     opened.map_err(|it| unfinished(it.into()))?;
-    cx.out.line(format!("Promoted {topics}."))?;
+    cx.out.line(match promotion.differences().len() {
+        0 => format!("Promoted {topics}."),
+        known => format!(
+            "Promoted {topics}, with {} from the source.",
+            count(known, "known difference")
+        ),
+    })?;
     match promotion.partitions.iter().all(|it| it.writable) {
         true => Ok(()),
         false => Err(Error::failed("some partitions do not accept writes yet")
@@ -89,7 +95,13 @@ fn report(promotion: &Promotion, cx: &Context) -> Result {
         .table(&Table::of(&promotion.partitions, header, |it| row(it)))?;
     cx.out
         .note("LAG omits the records that the source took after the mirror's last fetch.");
-    promotion.warnings.iter().for_each(|it| cx.out.warn(it));
+    for it in promotion
+        .differences()
+        .into_iter()
+        .chain(&promotion.warnings)
+    {
+        cx.out.warn(it);
+    }
     let oldest = promotion
         .partitions
         .iter()

@@ -92,6 +92,8 @@ pub struct Standby {
     pub source: String,
     /// The ages of its records and of its group offsets in milliseconds, if they are known.
     pub ages: [Option<i64>; 2],
+    /// What else is known to differ from its source.
+    pub differences: Vec<String>,
 }
 
 impl Sample {
@@ -126,7 +128,15 @@ impl Sample {
         let standbys = snapshot.topics.keys().filter_map(|name| {
             let source = snapshot.standby_source(name)?;
             let ages = snapshot.standby_ages(name).unwrap_or_default();
-            Some((name.clone(), Standby { source, ages }))
+            let differences = snapshot.standby_differences(name);
+            Some((
+                name.clone(),
+                Standby {
+                    source,
+                    ages,
+                    differences,
+                },
+            ))
         });
         Sample {
             is_diagnosed: snapshot.parts.contains(&Part::Holes),

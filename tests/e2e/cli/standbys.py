@@ -11,7 +11,7 @@ from threading import Event
 from typing import Any
 
 from confluent_kafka import OFFSET_STORED, Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from stored_records import SECONDS, committed, read_to_end
 from test_cli_mirror import Pair, eventually
 
@@ -49,6 +49,18 @@ class StandbyPair(Pair):
         mirror.terminate()
         assert mirror.wait(SECONDS) == 0
 
+    def await_warning(self, mirror: subprocess.Popen[bytes], text: str) -> None:
+        """Waits until a mirror has logged something, which must not end it."""
+        eventually(lambda: mirror.poll() is not None or text in self.logs[mirror].read_text(), f"the warning {text!r}")
+        assert mirror.poll() is None, self.logs[mirror].read_text()
+
+    def differences(self) -> str:
+        """What the target knows to differ from the source."""
+        return "\n".join(text for it in self.promote("--dry-run") for text in it["differences"])
+
+    def await_difference(self, text: str) -> None:
+        eventually(lambda: text in self.differences(), f"the stored difference {text!r}")
+
     def promote(self, *flags: object) -> list[dict[str, Any]]:
         return self.new.json("topic", "promote", "--pattern", f"{self.topic}(-new)?", *flags)
 
@@ -69,6 +81,17 @@ def ends(broker: Any, topic: str) -> dict[int, int] | None:
         return None
     finally:
         consumer.close()
+
+
+def start_of(broker: Any, topic: str) -> int:
+    with broker.connect() as raw:
+        return raw.list_offset(topic, -2).offset
+
+
+def config_of(broker: Any, name: str, config: str, kind: str = "topic") -> str | None:
+    admin = AdminClient({"bootstrap.servers": broker.address})
+    [future] = admin.describe_configs([ConfigResource(kind, name)]).values()
+    return future.result(SECONDS)[config].value
 
 
 def placed(broker: Any, topic: str) -> dict[int, list[tuple[Any, ...]]]:

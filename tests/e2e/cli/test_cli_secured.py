@@ -91,6 +91,8 @@ def test_standby(own: Callable[..., Any], authority: Authority, tmp_path: Path) 
             eventually(lambda: new.json("topic", "promote", "orders", "--dry-run")[0]["group_offsets_ms"])
         finally:
             mirror.kill()
+    admin = ["--to-command-config", sasl_login(authority, "admin").java(tmp_path)]
+    assert "ACLs of the source, which the mirror does not copy" in old.run(*command[:-2], *admin, "--verify").stderr
     assert "AUTHORIZATION_FAILED" in bob.error("topic", "promote", "orders")
     allow([target], "bob", Resource.TOPIC, "orders", "ALTER_CONFIGS")
     promotion = bob.run("topic", "promote", "orders")

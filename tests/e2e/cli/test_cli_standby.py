@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from launcher import Cluster
-from standbys import StandbyPair, check_batches, ends, placed, transactional, values, write_codecs
+from standbys import StandbyPair, check_batches, ends, placed, start_of, transactional, values, write_codecs
 from stored_records import SECONDS, commit, committed
 from test_cli_doctor import find, problems
 from test_cli_mirror import SETTINGS as MIRROR_SETTINGS
@@ -64,8 +64,7 @@ def test_trimmed_start_carries_over(pair: StandbyPair, start: int) -> None:
     pair.await_copy(mirror)
     pair.old("produce", pair.topic, "-v", "last")
     pair.await_copy(mirror)
-    with pair.target.connect() as raw:
-        eventually(lambda: raw.list_offset(pair.topic, -2).offset == start, "the start")
+    eventually(lambda: start_of(pair.target, pair.topic) == start, "the start")
     pair.check_equal()
     assert f"Verified {11 - start} record" in pair.verify()
 
@@ -195,6 +194,8 @@ def test_doctor_and_console_show_the_risk(own: Callable[..., Any], broker: Any, 
     pair = StandbyPair(tmp_path, broker, target, name)
     pair.new("topic", "create", "forgotten", "-c", "standby.source=a/b")
     assert "ottla topic promote" in find(pair.new, "standby-behind", "forgotten")["fix"]
+    pair.new("topic", "alter", "forgotten", "-c", "standby.source=a/b (promoting)", "--yes")
+    find(pair.new, "standby-differs", "promotion of topic forgotten is unfinished")
     pair.new("topic", "promote", "forgotten")
     pair.old("produce", name, "-v", "a")
     try:
@@ -206,7 +207,7 @@ def test_doctor_and_console_show_the_risk(own: Callable[..., Any], broker: Any, 
         pair.close()
 
 
-def test_unsafe_situations_stop_the_mirror(pair: StandbyPair) -> None:
+def test_mirror_without_any_standby_exits(pair: StandbyPair) -> None:
     topic, old, new = pair.topic, pair.old, pair.new
     old("produce", topic, stdin="a\nb\n")
     new("topic", "create", topic)
@@ -215,21 +216,50 @@ def test_unsafe_situations_stop_the_mirror(pair: StandbyPair) -> None:
     pair.copy()
     assert "needs --keep-offsets" in old.error("mirror", topic, "--to", pair.target.address, "--name", topic, "--cutover")
 
-    for value in "cde":
-        old("produce", topic, "-v", value)
-    old("topic", "trim", topic, "--before", 4, "--yes")
-    assert f"deleted offsets 2 to 3 of {topic}-0" in pair.failure(pair.start())
-    pair.copy("--skip-lost")
-    assert [it[:2] for it in placed(pair.target, topic)[0]] == [(0, b"a"), (1, b"b"), (4, b"e")]
 
-    old("topic", "delete", topic, "--yes")
-    old("produce", topic, stdin="z\n" * 9)
-    assert "recreated on the source" in pair.failure(pair.start())
-    assert values(pair.target, topic) == [b"a", b"b", b"e"]
+def test_standby_with_its_own_retention_stops_at_lost_records(pair: StandbyPair) -> None:
+    topic, archive = pair.topic, ("--config", "retention.ms=-1")
+    pair.old("produce", topic, stdin="a\nb\n")
+    pair.copy(*archive)
+    for value in "cde":
+        pair.old("produce", topic, "-v", value)
+    pair.old("topic", "trim", topic, "--before", 4, "--yes")
+    mirror = pair.start(*archive)
+    pair.await_difference(f"deleted offsets 2 to 3 of {topic}-0")
+    mirror.kill()
+    pair.await_copy(pair.start(*archive, "--skip-lost"))
+    eventually(lambda: not pair.differences(), "the end of the stop")
+    assert [it[:2] for it in placed(pair.target, topic)[0]] == [(0, b"a"), (1, b"b"), (4, b"e")]
+    assert "Verified 1 record" in pair.verify(*archive)
+
+
+@pytest.mark.parametrize("cause", ["recreated on the source", "writable on the target", "deleted on the source"])
+def test_problem_of_one_topic_stops_no_other(pair: StandbyPair, cause: str) -> None:
+    topic, other = pair.topic, f"{pair.topic}-new"
+    if cause == "writable on the target":
+        pair.new("produce", other, "-v", "kept")
+    for name in (topic, other):
+        pair.old("produce", name, "-v", "kept")
+    mirror = pair.start()
+    pair.await_copy(mirror)
+    eventually(lambda: all(it["synced_ms"] for it in pair.promote("--dry-run")), "the statuses")
+    if cause != "writable on the target":
+        pair.old("topic", "delete", other, "--yes")
+    if cause == "recreated on the source":
+        pair.old("produce", other, stdin="z\n" * 9)
+    pair.await_difference(cause)
+    pair.old("produce", topic, "-v", "later")
+    pair.await_copy(mirror)
+    assert values(pair.target, other) == [b"kept"]
+    if cause != "deleted on the source":
+        assert cause in pair.verify(code=1) and cause in pair.cut_over(code=1)
+    pair.new("topic", "delete", other, "--yes")
+    eventually(lambda: not pair.differences(), "the end of the difference")
+    pair.await_copy(mirror, topic if cause == "deleted on the source" else other)
 
 
 @pytest.mark.parametrize("later", ["x\ny\nz\n", pytest.param("", marks=pytest.mark.nightly)], ids=["grown", "short"])
-def test_rewritten_source_stops_the_mirror(pair: StandbyPair, own: Callable[..., Any], later: str) -> None:
+def test_rewritten_source_stops_its_partition(pair: StandbyPair, own: Callable[..., Any], later: str) -> None:
     pair.source = own(settings=SETTINGS).start()
     pair.old.env["OTTLA_BOOTSTRAP"] = pair.source.address
     pair.old("produce", pair.topic, "-v", "a")
@@ -238,12 +268,41 @@ def test_rewritten_source_stops_the_mirror(pair: StandbyPair, own: Callable[...,
     pair.copy()
     restore(pair.source, backup)
     pair.old("produce", pair.topic, stdin=later)
-    assert f"the source has {'rewritten' if later else 'truncated'} {pair.topic}-0" in pair.failure(pair.start())
+    pair.old("produce", f"{pair.topic}-new", "-v", "other")
+    mirror, stop = pair.start(), f"the source has {'rewritten' if later else 'truncated'} {pair.topic}-0"
+    pair.await_difference(stop)
+    pair.await_warning(mirror, stop)
+    pair.await_copy(mirror, f"{pair.topic}-new")
     assert values(pair.target, pair.topic) == [b"a", b"b"]
     assert ("offset 1" if later else "ends at offset 2, and the source at 1") in pair.verify(code=1)
 
 
-def test_missed_tombstones_stop_the_mirror(pair: StandbyPair) -> None:
+def test_difference_that_verify_finds_is_stored_beside_a_running_mirror(own: Callable[..., Any], broker: Any, tmp_path: Path, name: str) -> None:
+    """The target compacts a topic for a while, which no stop of the pump reveals."""
+    pair = StandbyPair(tmp_path, broker, own(settings=SETTINGS).start(), name)
+    topic = pair.topic
+    flags = [it for key, value in COMPACTED.items() for it in ("--config", f"{key}={value}")]
+
+    def is_compacted() -> bool:
+        pair.old("produce", topic, "-k", "roll", "-v", "")
+        return b"old" not in values(pair.target, topic)
+    try:
+        pair.old("produce", topic, "-K", "=", stdin="k=old\nk=new\n")
+        mirror = pair.start(*flags)
+        pair.await_copy(mirror)
+        eventually(is_compacted, "compaction")
+        pair.new("topic", "alter", topic, "-c", "cleanup.policy=delete", "--yes")
+        assert not pair.differences()
+        finding = "the target lacks the record at offset 0"
+        # The mirror can overwrite the finding in the moment between its read and its write.
+        eventually(lambda: finding in pair.verify(code=1) and finding in pair.differences(), "the stored finding")
+        pair.await_warning(mirror, finding)
+        assert finding in pair.differences()
+    finally:
+        pair.close()
+
+
+def test_target_remembers_missed_tombstones(pair: StandbyPair) -> None:
     pair.create(1, {**COMPACTED, "delete.retention.ms": "1"})
     pair.old("produce", pair.topic, "-K", "=", stdin="kept=1\ngone=2\n")
     pair.copy()
@@ -255,4 +314,15 @@ def test_missed_tombstones_stop_the_mirror(pair: StandbyPair) -> None:
         pair.old("produce", pair.topic, "-k", "roll", "-v", "")
         return all(it[2] != b"gone" for it in placed(pair.source, pair.topic)[0])
     eventually(is_removed, "the removal of the tombstone")
-    assert "before its tombstones and markers were copied" in pair.failure(pair.start())
+    finding = "before its tombstones and markers were copied"
+    for _ in range(2):
+        mirror = pair.start()
+        pair.await_warning(mirror, finding)
+        pair.await_difference(finding)
+        mirror.kill()
+    assert finding in str(find(pair.new, "standby-differs", pair.topic))
+    Browser(pair.target.stdout()).log_in().until(lambda it: finding in it.text, "/topic", name=pair.topic)
+    assert finding in pair.cut_over(code=1)
+    assert [it["synced_ms"] for it in pair.promote("--dry-run")] == [None]
+    promotion = pair.new.run("topic", "promote", pair.topic)
+    assert finding in promotion.stderr and "with 1 known difference" in promotion.stdout

@@ -39,7 +39,7 @@ def test_promotion_needs_no_source_and_reports_what_it_aborts(pair: StandbyPair)
         producer.flush(SECONDS)
         if value == b"committed":
             producer.commit_transaction(SECONDS)
-    mirror = pair.start()
+    mirror = pair.start("--config", "max.message.bytes=100000")
     pair.await_copy(mirror)
     pair.new("topic", "alter", topic, "-c", "max.message.bytes=200", "--yes")
     pair.old("produce", topic, "-p", 1, "-z", "none", stdin=f"{'x' * 300}\n" * 3)
@@ -99,15 +99,18 @@ def test_planned_switch_loses_nothing_of_a_producer_that_keeps_writing(pair: Sta
     assert sorted(values(pair.target, pair.topic)) == sorted(acknowledged)
 
 
-def test_planned_switch_changes_nothing_while_a_group_has_members(pair: StandbyPair) -> None:
+@pytest.mark.parametrize("side", ["source", "target"])
+def test_planned_switch_changes_nothing_while_a_group_has_members(pair: StandbyPair, side: str) -> None:
     topic = group = pair.topic
     pair.old("produce", topic, stdin="a\nb\n")
+    pair.copy()
     commit(pair.source, group, topic, {0: 1})
-    member = Consumer({"bootstrap.servers": pair.source.address, "group.id": group, "enable.auto.commit": False})
+    member = Consumer({"bootstrap.servers": getattr(pair, side).address, "group.id": group, "enable.auto.commit": False,
+                       "auto.offset.reset": "earliest"})
     try:
         member.subscribe([topic])
         assert member.poll(SECONDS).error() is None
-        assert "still has members on the source" in pair.cut_over(code=1)
+        assert f"has members on the {side}" in pair.cut_over(code=1)
     finally:
         member.close()
     pair.old("produce", topic, "-v", "c")
@@ -136,7 +139,10 @@ def test_fail_back_saves_the_records_that_only_the_old_source_has(pair: StandbyP
     assert values(pair.source, topic) == [b"a", b"b", b"lost 1", b"lost 2"]
     back.old.run(*back.command, "--fail-back", tmp_path / "saved", code=1)
     assert list((tmp_path / "saved").iterdir()) == [Path(results[0]["file"])]
-    assert "may have records on the target that the source lacks" in back.failure(back.start())
+    mirror = back.start()
+    back.await_warning(mirror, "may have records on the target that the source lacks")
+    back.await_copy(mirror, intact)
+    mirror.kill()
     pair.new("produce", topic, "--json", stdin=Path(results[0]["file"]).read_bytes())
     pair.old("topic", "delete", topic, "--yes")
     assert "The source is now the standby" in back.cut_over()
@@ -182,16 +188,17 @@ def test_planned_switch_changes_nothing_if_a_group_would_skip_records(pair: Stan
     commit(pair.source, group, topic, {0: 1})
     pair.copy()
     commit(pair.target, group, topic, {1: 0})
-    assert "have offsets on the target that the source lacks" in pair.cut_over(code=1)
+    for output in (pair.cut_over(code=1), pair.verify(code=1)):
+        assert "have offsets on the target that the source lacks" in output
     commit(pair.source, group, topic, {1: 0})
     assert "is a standby" in pair.new.error("topic", "trim", topic, "-p", 0, "--before", 2, "--yes", code=2)
     with pair.target.connect() as raw:
         raw.ask("DeleteRecords", 2, timeout_ms=30_000, topics=[{"name": topic, "partitions": [{"partition_index": 0, "offset": 2}]}])
     assert "would skip records" in pair.cut_over(code=1)
     commit(pair.source, group, topic, {0: 2})
-    pair.new("topic", "alter", topic, "-c", "cleanup.policy=compact", "--yes")
-    assert "has another cleanup.policy" in pair.cut_over(code=1)
-    pair.new("topic", "alter", topic, "-c", "cleanup.policy=delete", "--yes")
+    for output in (pair.cut_over(code=1), pair.verify(code=1)):
+        assert f"the target has deleted offsets 0 to 1 of {topic}-0, which the source keeps" in output
+    pair.old("topic", "trim", topic, "-p", 0, "--before", 2, "--yes")
     pair.old("produce", topic, "-v", "still writable")
     assert "Promoted 1 topic" in pair.cut_over()
 

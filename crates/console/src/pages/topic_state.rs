@@ -117,7 +117,7 @@ fn age(ms: Option<i64>) -> String {
 
 fn standby_tone(standby: &Standby) -> Tone {
     let is_current = |age: &Option<i64>| age.is_some_and(|it| it <= STANDBY_LATE_MS);
-    match standby.ages.iter().all(is_current) {
+    match standby.ages.iter().all(is_current) && standby.differences.is_empty() {
         true => Tone::Neutral,
         false => Tone::Warn,
     }
@@ -129,7 +129,8 @@ fn standby(standby: &Standby) -> Html {
     let content = html! {
         "This topic is a standby of " code { (standby.source) } ", and rejects writes until "
         code { "ottla topic promote" } ". Lag: " (records) ". Age of the group offsets: " (groups) "."
-        @if tone == Tone::Warn { " Check that its mirror is running." }
+        @if !standby.differences.is_empty() { " It is not ready to take over: " (standby.differences.join("; ")) "." }
+        @else if tone == Tone::Warn { " Check that its mirror is running." }
     };
     notice(tone, content)
 }

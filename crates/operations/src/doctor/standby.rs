@@ -1,5 +1,7 @@
 //! Checks that standby topics, and the group offsets in them, follow their source.
 
+use std::collections::BTreeSet;
+
 use super::finding::Severity::Warning;
 use super::finding::{Finding, listed, subject};
 use crate::snapshot::Snapshot;
@@ -9,6 +11,7 @@ use crate::units::duration;
 pub const STANDBY_LATE_MS: i64 = 60_000;
 
 pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
+    check_differences(now, findings);
     let mut behind = Vec::new();
     let mut old_offsets = Vec::new();
     for name in now.topics.keys() {
@@ -34,6 +37,28 @@ pub(super) fn check(now: &Snapshot, findings: &mut Vec<Finding>) {
             .because("After a promotion, consumers would repeat their work since then.")
             .advise("One stopped partition or open transaction holds back all groups. The mirror's log names it.");
         findings.push(finding);
+    }
+}
+
+fn check_differences(now: &Snapshot, findings: &mut Vec<Finding>) {
+    let mut topics = Vec::new();
+    let mut differences = BTreeSet::new();
+    for name in now.topics.keys() {
+        let known = now.standby_differences(name);
+        if !known.is_empty() {
+            topics.push(name.as_str());
+            differences.extend(known);
+        }
+    }
+    if !topics.is_empty() {
+        let title = subject(topics.len(), "standby topic", "is", "are") + " not ready to take over";
+        let finding = Finding::new(Warning, "standby-differs", title)
+            .because_of(differences)
+            .advise(
+                "The mirror's log has the remedy for each difference. See what a promotion keeps:",
+            )
+            .fix("topic promote --dry-run");
+        findings.push(finding.arguments(&topics));
     }
 }
 

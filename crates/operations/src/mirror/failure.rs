@@ -58,6 +58,14 @@ impl Failure {
         }
     }
 
+    /// The message with the advice, for a failure that does not end the mirror.
+    pub(super) fn explain(&self) -> String {
+        match &self.advice {
+            Some(advice) => format!("{}. {advice}", self.message),
+            None => self.message.clone(),
+        }
+    }
+
     /// Classifies an error of the `source` or the `target`. A fenced producer counts as transient,
     /// because a transaction timeout also fences it; the saved owner tells the two apart.
     pub(super) fn of(side: &str, error: &Error) -> Failure {

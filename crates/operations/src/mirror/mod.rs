@@ -10,6 +10,8 @@ mod audit;
 mod catalog;
 mod clusters;
 mod compare;
+mod configs;
+mod creation;
 mod failure;
 mod groups;
 mod metrics;

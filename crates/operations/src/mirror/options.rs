@@ -29,7 +29,7 @@ pub struct Options {
     pub excluded_groups: Vec<Pattern>,
     /// The replication factor of new topics.
     pub replication_factor: Option<i16>,
-    /// Configs of new topics, which replace those of the source.
+    /// Configs of new topics, which replace those of the source. A standby does not follow these.
     pub configs: BTreeMap<String, String>,
     /// Whether to continue without the records that retention has deleted before they were copied,
     /// and without those that a compacted topic rejects because they have no key.
@@ -40,6 +40,8 @@ pub struct Options {
     pub throttle: Option<NonZeroU64>,
     /// Whether a comparison ignores the results of earlier ones.
     pub reread: bool,
+    /// Whether the copies are standby topics.
+    pub keep_offsets: bool,
 }
 
 fn any(patterns: &[Pattern], name: &str) -> bool {

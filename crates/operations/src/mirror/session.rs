@@ -17,6 +17,7 @@ use ottla_client::{
 use ottla_machine::CollectBTree;
 
 use super::clusters::{Offsets, Side};
+use super::creation;
 use super::failure::{Failure, Result, Scope};
 use super::metrics::Metrics;
 use super::options::{Event, Observer, Options};
@@ -216,7 +217,7 @@ impl<'a> Session<'a> {
             Writers::All,
         )
         .await?;
-        topics::apply(&setup.target, &mut plans).await?;
+        topics::require_none(creation::apply(&setup.target, &mut plans, &setup.options).await?)?;
         for plan in plans {
             announce(&plan, &self.state, observer);
             for index in &plan.offline {

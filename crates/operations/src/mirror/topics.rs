@@ -1,47 +1,27 @@
-//! Decides which topics to copy, and creates them on the target.
+//! Decides which topics to copy, and what the target needs for them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
 
 use ottla_client::admin::{
-    AlterResourceConfigs, Body, ConfigEntry, CreatePartitions, CreateTopic, CreateTopics,
-    DescribeResourceConfigs, ListTopics, Operation, Request, Resource, Route, TopicDescription,
+    AlterResourceConfigs, Body, ConfigEntry, CreateTopic, DescribeResourceConfigs, ListTopics,
+    Operation, Request, Resource, Route, TopicDescription,
 };
 use ottla_client::{Error, TopicPartition};
 use ottla_machine::CollectBTree;
 use serde::Serialize;
 
 use super::clusters::Side;
+use super::configs::{self, Changes, Configs, DELETE_RETENTION, ESSENTIAL, MIN_ISR};
 use super::failure::{Failure, Result};
 use super::options::{Event, Observer, Options};
 use crate::replication::ReplicationDefaults;
 
-/// These decide which records a topic keeps, so they are copied even if they are broker defaults.
-const ALWAYS_COPIED: [&str; 6] = [
-    "cleanup.policy",
-    "delete.retention.ms",
-    "max.message.bytes",
-    "min.compaction.lag.ms",
-    "retention.bytes",
-    "retention.ms",
-];
-/// These are copied if the topic sets them. The rest depend on the cluster or would change records.
-const COPIED_IF_SET: [&str; 8] = [
-    "compression.type",
-    "file.delete.delay.ms",
-    "index.interval.bytes",
-    "max.compaction.lag.ms",
-    "min.cleanable.dirty.ratio",
-    "segment.bytes",
-    "segment.jitter.ms",
-    "segment.ms",
-];
-const MIN_ISR: &str = "min.insync.replicas";
-pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-pub(super) const APPEND_TIME: &str = "LogAppendTime";
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const APPEND_TIME: &str = "LogAppendTime";
 
 pub(super) type Topics = BTreeMap<String, TopicDescription>;
+/// The topics that cannot be copied now.
+pub(super) type Failures = BTreeMap<String, Failure>;
 
 /// What the target needs for a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -75,6 +55,9 @@ pub struct TopicPlan {
     /// The factor in the CreateTopics request, if the target must not choose it.
     #[serde(skip)]
     pub(super) requested_factor: Option<i16>,
+    /// The changes that an existing standby needs.
+    #[serde(skip)]
+    pub(super) changes: Changes,
     #[serde(skip)]
     pub(super) topic_ids: [String; 2],
     #[serde(skip)]
@@ -177,13 +160,9 @@ pub(super) async fn list_all(side: &Side) -> Result<Topics> {
     side.run(ListOnAllBrokers).await
 }
 
-/// The source's topics that the options select.
+/// The source's topics that the options select. The named ones must exist.
 pub(super) async fn select(source: &Side, options: &Options) -> Result<Topics> {
-    select_among(list(source).await?, options)
-}
-
-/// The topics of a source's list that the options select.
-pub(super) fn select_among(mut topics: Topics, options: &Options) -> Result<Topics> {
+    let mut topics = list(source).await?;
     if let Some(name) = options.topics.iter().find(|it| !topics.contains_key(*it)) {
         let why = format!("the source has no topic {name}, or it is internal");
         let advice =
@@ -207,38 +186,64 @@ pub(super) fn offline(
         .collect_btree()
 }
 
-async fn configs(
+/// The configs of some topics. Each topic whose configs cannot be read gets a failure instead.
+async fn describe(
     side: &Side,
     names: impl Iterator<Item = &String>,
+    failures: &mut Failures,
 ) -> Result<BTreeMap<Resource, Vec<ConfigEntry>>> {
-    side.all(DescribeResourceConfigs {
+    let call = DescribeResourceConfigs {
         resources: names.cloned().map(Resource::Topic).collect(),
         names: None,
-    })
-    .await
+    };
+    let (found, errors) = side.run(call).await?.split();
+    for (resource, error) in errors {
+        if let Resource::Topic(name) = resource {
+            failures.insert(name, Failure::of(side.role, &error));
+        }
+    }
+    Ok(found)
+}
+
+/// Fails with the first of some failures.
+pub(super) fn require_none(failures: Failures) -> Result {
+    failures.into_values().next().map_or(Ok(()), Err)
 }
 
 /// Compares source topics with the target. It changes nothing.
 pub(super) async fn plan(
-    [source, target]: [&Side; 2],
+    sides: [&Side; 2],
     topics: &Topics,
     options: &Options,
 ) -> Result<Vec<TopicPlan>> {
+    let (plans, failures) = plan_each(sides, topics, options).await?;
+    require_none(failures).map(|()| plans)
+}
+
+/// Like [`plan`], but the failure of one topic leaves the plans of the others.
+pub(super) async fn plan_each(
+    [source, target]: [&Side; 2],
+    topics: &Topics,
+    options: &Options,
+) -> Result<(Vec<TopicPlan>, Failures)> {
     let existing = list(target).await?;
     let brokers = target.broker_count().await?;
     let defaults = target.check(ReplicationDefaults::of(&target.admin).await)?;
-    let ours = configs(source, topics.keys()).await?;
-    let theirs = configs(
-        target,
-        topics.keys().filter(|it| existing.contains_key(*it)),
-    )
-    .await?;
+    let mut failures = Failures::new();
+    let ours = describe(source, topics.keys(), &mut failures).await?;
+    let copied = topics.keys().filter(|it| existing.contains_key(*it));
+    let theirs = describe(target, copied, &mut failures).await?;
     let plan = |topic: &TopicDescription| {
         let resource = Resource::Topic(topic.name.clone());
-        let mut plan = new_topic(topic, &ours[&resource], brokers, defaults, options);
         let existing = existing.get(&topic.name);
+        let factor = match (existing, options.replication_factor) {
+            (Some(existing), _) => replicas(existing),
+            (None, Some(factor)) => factor as usize,
+            (None, None) => replicas(topic).max(3).min(brokers),
+        };
+        let mut plan = new_topic(topic, &ours[&resource], factor, defaults, options);
         if let Some(existing) = existing {
-            adapt_to(&mut plan, existing, &theirs[&resource]);
+            adapt_to(&mut plan, existing, &theirs[&resource], options);
         }
         plan.offline = offline(topic, existing);
         let warn = |it| {
@@ -250,7 +255,10 @@ pub(super) async fn plan(
         plan.warnings.extend(plan.offline.iter().map(warn));
         plan
     };
-    Ok(topics.values().map(plan).collect())
+    let described = topics
+        .values()
+        .filter(|it| !failures.contains_key(&it.name));
+    Ok((described.map(plan).collect(), failures))
 }
 
 fn replicas(topic: &TopicDescription) -> usize {
@@ -263,8 +271,8 @@ fn compacts(configs: &BTreeMap<String, String>) -> bool {
 }
 
 fn tombstone_ms(entries: &[ConfigEntry]) -> i64 {
-    let entry = entries.iter().find(|it| it.name == "delete.retention.ms");
-    (entry.and_then(|it| it.value.as_ref()?.parse().ok())).unwrap_or(0)
+    let value = configs::copied(entries).remove(DELETE_RETENTION);
+    value.and_then(|it| it.parse().ok()).unwrap_or(0)
 }
 
 /// The `min.insync.replicas` that makes a copy with `factor` replicas as durable as its source.
@@ -277,45 +285,60 @@ fn copied_min_isr(source: usize, source_factor: usize, factor: usize) -> usize {
     }
 }
 
+/// The configs of a copy with `factor` replicas, and the names of the source's that it lacks.
+fn wanted_configs(
+    topic: &TopicDescription,
+    entries: &[ConfigEntry],
+    factor: usize,
+    defaults: ReplicationDefaults,
+    options: &Options,
+) -> (Configs, Vec<String>) {
+    let mut configs = configs::copied(entries);
+    let mut skipped = Vec::new();
+    let is_min_isr_set = configs.remove(MIN_ISR).is_some();
+    if let Some(source) = value_of(entries, MIN_ISR).and_then(|it| it.parse().ok()) {
+        // Ottla caps the minimum at the replicas, so a standby can have its source's own.
+        let is_kept = options.keep_offsets && is_min_isr_set && replicas(topic) <= factor;
+        let copied = match is_kept {
+            true => source,
+            false => copied_min_isr(source, replicas(topic), factor),
+        };
+        if defaults.min_isr < copied {
+            configs.insert(MIN_ISR.into(), copied.to_string());
+        }
+        if is_min_isr_set && copied.max(defaults.min_isr) != source {
+            skipped.push(MIN_ISR.to_owned());
+        }
+    }
+    configs.remove(TIMESTAMP_TYPE);
+    let mut timestamp_type = value_of(entries, TIMESTAMP_TYPE);
+    if !options.keep_offsets {
+        // This mirror produces old records, which the target must neither stamp nor reject.
+        let limits = configs.extract_if(.., |name, _| name.starts_with("message.timestamp."));
+        skipped.extend(limits.map(|(name, _)| name));
+        timestamp_type = None;
+    }
+    let timestamp_type = timestamp_type.unwrap_or("CreateTime");
+    configs.insert(TIMESTAMP_TYPE.into(), timestamp_type.into());
+    skipped.retain(|it| !options.configs.contains_key(it));
+    (configs, skipped)
+}
+
+fn value_of<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
+    entries.iter().find(|it| it.name == name)?.value.as_deref()
+}
+
 fn new_topic(
     topic: &TopicDescription,
     entries: &[ConfigEntry],
-    brokers: usize,
+    factor: usize,
     defaults: ReplicationDefaults,
     options: &Options,
 ) -> TopicPlan {
-    let default_factor = replicas(topic).max(3).min(brokers);
-    let factor = (options.replication_factor).map_or(default_factor, |it| it as usize);
-    let (mut configs, mut skipped) = (BTreeMap::new(), Vec::new());
-    let mut wants_append_time = false;
-    for it in entries {
-        let (name, is_set) = (it.name.as_str(), it.source == "topic");
-        match &it.value {
-            Some(value)
-                if ALWAYS_COPIED.contains(&name) || is_set && COPIED_IF_SET.contains(&name) =>
-            {
-                configs.insert(name.to_owned(), value.clone());
-            }
-            Some(value) if name == MIN_ISR => {
-                let source = value.parse().unwrap_or(1);
-                let copied = copied_min_isr(source, replicas(topic), factor);
-                if defaults.min_isr < copied {
-                    configs.insert(MIN_ISR.into(), copied.to_string());
-                }
-                let is_changed = copied.max(defaults.min_isr) != source;
-                if is_set && is_changed && !options.configs.contains_key(name) {
-                    skipped.push(name);
-                }
-            }
-            Some(value) if name == TIMESTAMP_TYPE => {
-                wants_append_time = value == APPEND_TIME && !options.configs.contains_key(name);
-            }
-            _ if is_set && !options.configs.contains_key(name) => skipped.push(name),
-            _ => {}
-        }
-    }
+    let (mut configs, skipped) = wanted_configs(topic, entries, factor, defaults, options);
+    let wants_append_time = value_of(entries, TIMESTAMP_TYPE) == Some(APPEND_TIME)
+        && !options.configs.contains_key(TIMESTAMP_TYPE);
     let is_compacted = compacts(&configs);
-    configs.insert(TIMESTAMP_TYPE.into(), "CreateTime".into());
     configs.extend(options.configs.clone());
     let warning = format!(
         "topic {}: these configs are not copied: {}",
@@ -333,6 +356,7 @@ fn new_topic(
         configs,
         lag: 0,
         warnings: Vec::from_iter((!skipped.is_empty()).then_some(warning)),
+        changes: Changes::new(),
         topic_ids: [topic.id.clone(), String::new()],
         target_partitions: 0,
         wants_append_time,
@@ -341,13 +365,23 @@ fn new_topic(
     }
 }
 
-fn adapt_to(plan: &mut TopicPlan, existing: &TopicDescription, entries: &[ConfigEntry]) {
+fn adapt_to(
+    plan: &mut TopicPlan,
+    existing: &TopicDescription,
+    entries: &[ConfigEntry],
+    options: &Options,
+) {
     let (name, ours, theirs) = (&plan.topic, plan.partitions, existing.partitions.len());
     plan.warnings.clear();
     let wanted = std::mem::take(&mut plan.configs);
+    if options.keep_offsets {
+        plan.changes = configs::changes(&wanted, entries);
+        (plan.changes).retain(|name, _| !options.configs.contains_key(name));
+    }
     for it in entries.iter().filter(|it| wanted.contains_key(&it.name)) {
         let (config, value) = (&it.name, it.value.clone().unwrap_or_default());
-        if value != wanted[config] && ALWAYS_COPIED.contains(&config.as_str()) {
+        let is_followed = options.keep_offsets && !options.configs.contains_key(config);
+        if value != wanted[config] && ESSENTIAL.contains(&config.as_str()) && !is_followed {
             let wanted = &wanted[config];
             (plan.warnings).push(format!(
                 "topic {name} has {config}={value} on the target instead of {wanted}"
@@ -400,45 +434,6 @@ pub(super) async fn restore_append_time(
     Ok(())
 }
 
-/// Creates the missing topics and partitions, and notes the ids of the new topics.
-pub(super) async fn apply(target: &Side, plans: &mut [TopicPlan]) -> Result {
-    let new = plans.iter().filter(|it| it.action == Action::Create);
-    let topics = new.map(|it| CreateTopic {
-        replication_factor: it.requested_factor,
-        configs: it.configs.clone(),
-        ..CreateTopic::new(&it.topic, it.partitions as i32)
-    });
-    target
-        .all(CreateTopics {
-            topics: topics.collect(),
-        })
-        .await?;
-    for it in plans.iter().filter(|it| it.action == Action::AddPartitions) {
-        let (topic, partitions) = (it.topic.clone(), it.partitions as i32);
-        target.run(CreatePartitions { topic, partitions }).await?;
-    }
-    let started = Instant::now();
-    loop {
-        let existing = list(target).await?;
-        let mut is_known = true;
-        for plan in plans.iter_mut().filter(|it| it.action == Action::Create) {
-            match existing.get(&plan.topic) {
-                Some(topic) => plan.topic_ids[1] = topic.id.clone(),
-                None => is_known = false,
-            }
-        }
-        if is_known {
-            return Ok(());
-        }
-        if PROPAGATION_TIMEOUT < started.elapsed() {
-            return Err(Failure::retry(
-                "the target does not list the new topics yet",
-            ));
-        }
-        target.sleep(Duration::from_millis(100)).await?;
-    }
-}
-
 /// Creates the topic for the mirror's progress, or checks that it still keeps every key.
 pub(super) async fn ensure_state_topic(target: &Side, name: &str, options: &Options) -> Result {
     if !list(target).await?.contains_key(name) {
@@ -461,7 +456,9 @@ pub(super) async fn ensure_state_topic(target: &Side, name: &str, options: &Opti
         };
         return target.run(call).await;
     }
-    let entries = configs(target, [name.to_owned()].iter()).await?;
+    let mut failures = Failures::new();
+    let entries = describe(target, [name.to_owned()].iter(), &mut failures).await?;
+    require_none(failures)?;
     let policy = entries
         .values()
         .flatten()
@@ -483,7 +480,7 @@ mod tests {
     use super::*;
 
     /// The copy's own minimum, for a source with five replicas and a target whose default is 2.
-    fn copied(source: &str, factor: i16) -> Option<String> {
+    fn copied(source: &str, factor: usize) -> Option<String> {
         let topic = TopicDescription {
             partitions: vec![PartitionDescription {
                 replicas: vec![1, 2, 3, 4, 5],
@@ -501,11 +498,7 @@ mod tests {
             factor: 3,
             min_isr: 2,
         };
-        let options = Options {
-            replication_factor: Some(factor),
-            ..Options::default()
-        };
-        let mut plan = new_topic(&topic, &[entry], 5, defaults, &options);
+        let mut plan = new_topic(&topic, &[entry], factor, defaults, &Options::default());
         plan.configs.remove(MIN_ISR)
     }
 

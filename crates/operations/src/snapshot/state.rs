@@ -9,7 +9,7 @@ use ottla_client::admin::{
 };
 use ottla_client::{Error, TopicPartition};
 
-use crate::mirror::standby::Status;
+use crate::mirror::standby::{Status, known_differences};
 use crate::repair;
 use crate::tiered::RemoteState;
 
@@ -248,6 +248,14 @@ impl Snapshot {
     /// The source of a standby topic.
     pub fn standby_source(&self, topic: &str) -> Option<String> {
         self.topic_config(topic, ottla_protocol::standby::SOURCE)
+    }
+
+    /// What is known to keep a standby topic from replacing its source, besides its lag.
+    pub fn standby_differences(&self, topic: &str) -> Vec<String> {
+        match (self.standby_source(topic), &self.standby) {
+            (Some(source), Some(statuses)) => known_differences(topic, &source, statuses),
+            _ => Vec::new(),
+        }
     }
 
     /// The ages of a standby topic's records and group offsets in milliseconds, each by its oldest

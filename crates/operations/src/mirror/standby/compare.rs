@@ -9,6 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use ottla_client::{ConsumerRecord, Start, TopicPartition};
 use ottla_machine::CollectBTree;
 
+use super::status::{self, Status};
 use crate::mirror::clusters::{Ranges, Side};
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::options::{Event, Observer};
@@ -47,8 +48,22 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    pub(super) fn require_equal(self, observer: Observer<'_>) -> Result<Verified> {
+    /// Fails at a difference, which it also stores on the target for a later promotion.
+    pub(super) async fn require_equal(
+        self,
+        setup: &Setup,
+        observer: Observer<'_>,
+    ) -> Result<Verified> {
         if let Some((id, difference)) = self.differences.first_key_value() {
+            let note = |id: &TopicPartition, status: &mut Status| {
+                status.mismatch = self.differences.get(id).map(|it| mismatch(id, it));
+                status.mismatch.is_some()
+            };
+            if let Err(failure) = status::amend(&setup.target, note).await {
+                observer(Event::Warning(format!(
+                    "the difference is not stored: {failure}"
+                )));
+            }
             let others = match self.differences.len() - 1 {
                 0 => String::new(),
                 more => format!(" (and {})", count(more, "other partition")),
@@ -66,6 +81,10 @@ impl Comparison {
         }
         Ok(self.verified)
     }
+}
+
+pub(super) fn mismatch(id: &TopicPartition, difference: &str) -> String {
+    format!("the copy of {id} differs from the source: {difference}")
 }
 
 pub(super) fn hash(value: impl Hash) -> u64 {

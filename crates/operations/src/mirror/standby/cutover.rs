@@ -16,7 +16,9 @@ use ottla_standby::Reached;
 use serde::Serialize;
 
 use super::compare::{self, Subject};
-use super::copy::{Copier, within};
+use super::copy::Copier;
+use super::differences;
+use super::follow::within;
 use super::group_offsets::{self, Groups};
 use super::preconditions;
 use super::promotion::Standbys;
@@ -73,7 +75,7 @@ pub(super) async fn run(copier: &Copier<'_>) -> Result<Switch> {
     };
     let promoted_topics = promote(copier).await?;
     // A running mirror may have committed older offsets before it noticed the promotion.
-    let failures = group_offsets::commit(&copier.setup.target, &groups.positions).await;
+    let failures = group_offsets::commit(&copier.setup.target, &groups).await;
     for why in failures.values() {
         copier.show(Event::Warning(format!(
             "{why}; the group may repeat some work"
@@ -143,7 +145,10 @@ async fn wait_for<T>(copier: &Copier<'_>, mut check: impl FnMut() -> Option<T>) 
     let mut copied = 0;
     let mut progressed = Instant::now();
     loop {
-        copier.report()?;
+        if let Some(stop) = copier.report()?.stop {
+            return Err(stop);
+        }
+        copier.tolerate("the copy after deleted records", copier.abort_lost().await);
         if let Some(found) = check() {
             return Ok(found);
         }
@@ -195,18 +200,33 @@ async fn stopped_groups(copier: &Copier<'_>, require_stable: bool) -> Result<Gro
 
 /// Does the slow and the fallible parts while the source is still writable.
 async fn catch_up(copier: &Copier<'_>) -> Result {
-    if let Some(schemas) = &copier.setup.schemas {
+    let setup = copier.setup;
+    let observer = &mut |event| copier.show(event);
+    if let Some(schemas) = &setup.schemas {
         schemas.check().await?;
     }
     copier.follow_topics().await?;
+    topics::require_none(copier.state.borrow().held.clone())?;
     let groups = stopped_groups(copier, false).await?;
-    preconditions::check_policies(copier).await?;
-    preconditions::check_stale_offsets(copier, &groups).await?;
+    preconditions::check_unused(copier, &groups).await?;
     let since = copier.runner.now();
-    wait_for(copier, || copier.has_synced(since, |_| true).then_some(())).await?;
+    wait_for(copier, || copier.behind(since).is_empty().then_some(())).await?;
     copier.report()?;
     preconditions::check_retention(copier, &groups).await?;
-    copier.audit(DRAIN_STALL).await
+    copier.reconcile_surroundings(&groups).await?;
+    if !copier.audit(DRAIN_STALL).await? {
+        return Err(Failure::retry("a compacted partition does not catch up"));
+    }
+    let mut wrong = copier.statuses();
+    wrong.retain(|_, it| it.mismatch.is_some());
+    // A promotion after this cutover has failed must know them too.
+    status::write(&setup.target, &wrong).await?;
+    if let Some(schemas) = &setup.schemas {
+        schemas.follow(observer).await?;
+    }
+    let mut selected = topics::select(&setup.source, &setup.options).await?;
+    selected.retain(|name, _| !copier.state.borrow().promoted.contains(name));
+    differences::require_none(setup, &selected, &wrong, observer).await
 }
 
 async fn demote(copier: &Copier<'_>, reversed: &BTreeMap<String, String>) -> Result {
@@ -271,7 +291,10 @@ async fn check_unchanged(
             "Stop its producers, and run the cutover again.",
         ));
     }
-    if copier.follow_topics().await? || stopped_groups(copier, is_demoted).await? != *groups {
+    let has_grown = copier.follow_topics().await?;
+    // Another command may have promoted a topic, which is then left out.
+    let has_shrunk = copier.partitions().len() < ends.len();
+    if has_grown || has_shrunk || stopped_groups(copier, is_demoted).await? != *groups {
         return Err(Failure::stop(
             "the source's topics or groups changed during the cutover",
             "Stop the source's clients, and run the cutover again.",
@@ -294,7 +317,8 @@ async fn verify(copier: &Copier<'_>) -> Result<Verified> {
     let observer = &mut |event| copier.show(event);
     compare::run(copier.setup, &subjects, observer)
         .await?
-        .require_equal(observer)
+        .require_equal(copier.setup, observer)
+        .await
 }
 
 /// Does everything between the demotion and the promotion. `reversed` is set after a demotion.
@@ -303,6 +327,7 @@ async fn prepare(
     reversed: Option<&BTreeMap<String, String>>,
 ) -> Result<(Cutover, Groups)> {
     let is_demoted = reversed.is_some();
+    copier.read_starts(DRAIN_STALL).await;
     let groups = stopped_groups(copier, is_demoted).await?;
     let reached = drain(copier).await?;
     let ends = reached
@@ -313,12 +338,13 @@ async fn prepare(
     let verified = verify(copier).await?;
     check_unchanged(copier, &ends, &groups, is_demoted).await?;
     let groups = within(groups, &reached);
-    let failures = group_offsets::commit(&copier.setup.target, &groups.positions).await;
+    let failures = group_offsets::commit(&copier.setup.target, &groups).await;
     if let Some(why) = failures.into_values().next() {
         let advice =
             "Fix that or leave the group out with --exclude-groups, and run the cutover again.";
         return Err(Failure::stop(why, advice));
     }
+    copier.trim(copier.due_starts()).await;
     let schemas = match &copier.setup.schemas {
         Some(schemas) => Some(schemas.cut_over(&mut |event| copier.show(event)).await?),
         None => None,
@@ -326,14 +352,9 @@ async fn prepare(
     if let Some(reversed) = reversed {
         confirm_standby(copier, &ends, reversed).await?;
     }
-    let copied = groups.positions.keys().map(|it| (it, GroupStatus::Exact));
-    let shared = groups
-        .share_groups
-        .iter()
-        .map(|it| (it, GroupStatus::ShareGroup));
-    let reports = copied.chain(shared).map(|(group, status)| GroupReport {
+    let reports = groups.positions.keys().map(|group| GroupReport {
         group: group.clone(),
-        status,
+        status: GroupStatus::Exact,
     });
     let cutover = Cutover {
         verified,
@@ -356,6 +377,7 @@ async fn confirm_standby(
         synced_ms: now,
         groups_ms: now,
         checked_ms: now,
+        ..Status::default()
     };
     let statuses = ends.iter().map(|(id, end)| (id.clone(), status(*end)));
     status::write(source, &statuses.collect_btree()).await?;

@@ -1,10 +1,14 @@
 //! Reads and commits the offsets of groups with their metadata strings, in which Kafka Streams keeps
 //! its stream time. A leader epoch is never copied: each cluster has its own.
+//!
+//! A share group's offsets are its start offsets. No API reads what it has acknowledged after them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 
 use ottla_client::admin::{
-    Body, DescribeGroup, DescribeGroups, DescribeTopics, ListGroups, Operation, Request, Route,
+    AlterShareGroupOffsets, Body, DescribeGroup, DescribeGroups, DescribeTopics,
+    ListCommittedOffsets, ListGroups, Operation, PartitionOffset, Request, Route,
 };
 use ottla_client::{Error, ErrorCode, TopicPartition};
 use ottla_machine::quoted;
@@ -86,6 +90,19 @@ struct CommitPositions {
     positions: Vec<(TopicPartition, (i64, String))>,
 }
 
+type Pending = Pin<Box<dyn Future<Output = std::result::Result<(), Error>>>>;
+
+impl CommitPositions {
+    fn for_share_group(&self) -> AlterShareGroupOffsets {
+        let offsets = (self.positions.iter())
+            .map(|(id, (offset, _))| PartitionOffset::new(&id.topic, id.partition, *offset));
+        AlterShareGroupOffsets {
+            group: self.group.clone(),
+            offsets: offsets.collect(),
+        }
+    }
+}
+
 impl Operation for CommitPositions {
     type Output = ();
     const WRITES: bool = true;
@@ -156,7 +173,10 @@ async fn check_coordinators(side: &Side) -> Result {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Groups {
     pub positions: BTreeMap<String, Positions>,
-    pub share_groups: Vec<String>,
+    /// Those of them that are share groups.
+    pub share_groups: BTreeSet<String>,
+    /// Those that may have configs.
+    pub configurable: BTreeSet<String>,
 }
 
 impl Groups {
@@ -168,11 +188,17 @@ impl Groups {
         let mut listed = side.run(ListGroups::default()).await?;
         check_coordinators(side).await?;
         listed.retain(|it| selects(&it.group));
-        let shared = listed.extract_if(.., |it| it.group_type == "share");
-        let mut groups = Groups {
-            share_groups: shared.map(|it| it.group).collect(),
-            positions: BTreeMap::new(),
+        // An old broker has only classic groups, and cannot even reject a request for their configs.
+        let has_configs = listed.iter().any(|it| it.group_type != "classic");
+        let configurable = listed.iter().map(|it| it.group.clone());
+        let configurable = if has_configs {
+            configurable.collect()
+        } else {
+            BTreeSet::new()
         };
+        let shared = listed.extract_if(.., |it| it.group_type == "share");
+        let mut groups = Groups::read_shared(side, shared.map(|it| it.group).collect()).await?;
+        groups.configurable = configurable;
         for chunk in listed.chunks(CONCURRENT_CALLS) {
             let calls = chunk.iter().map(|it| {
                 let group = it.group.clone();
@@ -190,12 +216,37 @@ impl Groups {
         Ok(groups)
     }
 
+    async fn read_shared(side: &Side, names: Vec<String>) -> Result<Groups> {
+        let call = ListCommittedOffsets {
+            groups: names,
+            require_stable: false,
+        };
+        let mut groups = Groups::default();
+        for (group, offsets) in side.run(call).await? {
+            let offsets = match offsets {
+                // Kafka 4.0 has a preview of share groups, without this API.
+                Err(error) if error.is(ErrorCode::UnsupportedVersion) => continue,
+                offsets => side.check(offsets)?,
+            };
+            let positions = offsets.into_iter().map(|it| {
+                let id = TopicPartition::new(it.topic, it.partition);
+                (id, (it.offset, String::new()))
+            });
+            (groups.positions).insert(group.clone(), Positions::from_iter(positions));
+            groups.share_groups.insert(group);
+        }
+        Ok(groups)
+    }
+
     /// Keeps the offsets in some partitions, and the groups that have any.
     pub(super) fn retain(&mut self, keep: impl Fn(&TopicPartition) -> bool) {
         self.positions.retain(|_, positions| {
             positions.retain(|id, _| keep(id));
             !positions.is_empty()
         });
+        for names in [&mut self.share_groups, &mut self.configurable] {
+            names.retain(|it| self.positions.contains_key(it));
+        }
     }
 
     /// One of the groups that has members.
@@ -211,12 +262,9 @@ impl Groups {
 }
 
 /// Commits offsets. Returns a message for each group that fails, so that it blocks no other.
-pub(super) async fn commit(
-    side: &Side,
-    groups: &BTreeMap<String, Positions>,
-) -> BTreeMap<String, String> {
+pub(super) async fn commit(side: &Side, groups: &Groups) -> BTreeMap<String, String> {
     let mut commits = Vec::new();
-    for (group, positions) in groups {
+    for (group, positions) in &groups.positions {
         let positions = Vec::from_iter(positions.clone());
         commits.extend(
             positions
@@ -227,21 +275,27 @@ pub(super) async fn commit(
                 }),
         );
     }
+    let start = |it: &CommitPositions| -> Pending {
+        match groups.share_groups.contains(&it.group) {
+            true => Box::pin(side.admin.run(it.for_share_group())),
+            false => Box::pin(side.admin.run(it.clone())),
+        }
+    };
     let mut failures = BTreeMap::new();
     for chunk in commits.chunks(CONCURRENT_CALLS) {
-        let calls = Vec::from_iter(chunk.iter().map(|it| side.admin.run(it.clone())));
-        for (commit, call) in chunk.iter().zip(calls) {
+        for (commit, call) in chunk.iter().zip(Vec::from_iter(chunk.iter().map(start))) {
             let Err(error) = call.await else {
                 continue;
             };
-            // A share group of the same name returns the second error.
-            let why = match error.is_rebalance() || error.is(ErrorCode::GroupIdNotFound) {
-                true => format!(
-                    "group {} has members on the {}, so its offsets cannot be set",
-                    quoted(&commit.group),
-                    side.role
-                ),
-                false => format!("{}: {error}", side.role),
+            let (group, role) = (quoted(&commit.group), side.role);
+            let why = if error.is_rebalance() || error.is(ErrorCode::NonEmptyGroup) {
+                format!("group {group} has members on the {role}, so its offsets cannot be set")
+            } else if error.is(ErrorCode::GroupIdNotFound) {
+                format!(
+                    "group {group} has another type on the {role}, so its offsets cannot be set"
+                )
+            } else {
+                format!("{role}: {error}")
             };
             failures.insert(commit.group.clone(), why);
         }

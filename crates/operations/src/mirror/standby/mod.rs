@@ -8,13 +8,18 @@
 mod compare;
 mod copy;
 mod cutover;
+mod differences;
 mod fail_back;
+mod follow;
 mod group_offsets;
+mod lost_markers;
 mod preconditions;
 mod promotion;
+mod reconcile;
 mod roles;
 mod runner;
 mod saving;
+mod starts;
 mod status;
 mod watch;
 
@@ -22,6 +27,7 @@ use ottla_client::Start;
 use ottla_machine::CollectBTree;
 
 pub use cutover::Switch;
+pub use differences::known_differences;
 pub use fail_back::{FailedBack, Fate};
 pub use promotion::{AbortedTransaction, Promoted, Promotion, Standbys};
 pub use status::{STATUS_GROUP, Status, read_status};
@@ -30,7 +36,7 @@ use super::ahead::Ahead;
 use super::failure::{Failure, Result};
 use super::options::Event;
 use super::run::{ATTEMPTS, Mirror};
-use super::topics::{self, TopicPlan};
+use super::topics::{self, Failures, TopicPlan};
 use copy::Copier;
 
 /// Copies from a source to standby topics. Dropping one of its futures stops it safely.
@@ -55,10 +61,15 @@ impl StandbyMirror {
 
     /// Checks what a run would check first, and returns what it would do. It changes nothing.
     pub async fn plan(&self) -> Result<Vec<TopicPlan>> {
+        let (plans, failures) = self.plan_each().await?;
+        topics::require_none(failures).map(|()| plans)
+    }
+
+    async fn plan_each(&self) -> Result<(Vec<TopicPlan>, Failures)> {
         let setup = &self.0.0;
         self.check_target().await?;
         let selected = topics::select(&setup.source, &setup.options).await?;
-        let mut plans = roles::plan(setup, &selected).await?;
+        let (mut plans, failures) = roles::plan(setup, &selected).await?;
         let ids: Vec<_> = plans.iter().flat_map(TopicPlan::ids).collect();
         let ranges = setup.source.ranges(&ids).await?;
         let copied = plans.iter().flat_map(|plan| {
@@ -74,16 +85,20 @@ impl StandbyMirror {
             });
             plan.lag = lags.sum();
         }
-        Ok(plans)
+        Ok((plans, failures))
     }
 
-    /// Copies until a failure that waiting cannot fix.
+    /// Copies until nothing is left to copy. The problem of one topic stops no other.
     pub async fn run(&self, observer: &mut dyn FnMut(Event)) -> Failure {
         let started = async {
             self.check_target().await?;
             self.0.check_selection(false, observer).await?;
-            if let Some(schemas) = &self.0.0.schemas {
-                schemas.check().await?;
+            // The records need not wait for a registry that is down.
+            if let Some(schemas) = &self.0.0.schemas
+                && let Err(failure) = schemas.check().await
+                && !failure.is_transient
+            {
+                return Err(failure);
             }
             Copier::new(&self.0.0, observer)?.run().await
         };
@@ -109,7 +124,7 @@ impl StandbyMirror {
         fail_back::run(&self.0.0, directory, observer).await
     }
 
-    /// Compares the records and their offsets, while the mirror and the clients keep running.
+    /// Compares the records and everything around them, while the mirror and the clients keep running.
     pub async fn verify(&self, observer: &mut dyn FnMut(Event)) -> Result<Ahead> {
         self.0.check_selection(true, observer).await?;
         let mut failures = 0;
@@ -126,7 +141,9 @@ impl StandbyMirror {
     }
 
     async fn verify_once(&self, observer: &mut dyn FnMut(Event)) -> Result<Ahead> {
-        let plans = self.plan().await?;
+        let setup = &self.0.0;
+        // The topics without a plan are among the differences below.
+        let (plans, _) = self.plan_each().await?;
         let mut skipped_partitions = 0;
         let mut subjects = compare::Subjects::new();
         for plan in &plans {
@@ -138,9 +155,13 @@ impl StandbyMirror {
             skipped_partitions += plan.partitions - copied.len();
             subjects.append(&mut copied);
         }
-        let comparison = compare::run(&self.0.0, &subjects, observer).await?;
+        let comparison = compare::run(setup, &subjects, observer).await?;
+        let verified = comparison.require_equal(setup, observer).await?;
+        let selected = topics::select(&setup.source, &setup.options).await?;
+        let statuses = setup.target.check(read_status(&setup.target.admin).await)?;
+        differences::require_none(setup, &selected, &statuses, observer).await?;
         Ok(Ahead {
-            verified: comparison.require_equal(observer)?,
+            verified,
             lag: plans.iter().map(|it| it.lag).sum(),
             skipped_partitions,
         })

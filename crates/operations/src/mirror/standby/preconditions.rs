@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_client::Start;
+use ottla_client::admin::ListGroups;
 use ottla_machine::quoted;
 
 use super::copy::Copier;
@@ -11,8 +12,6 @@ use super::roles::{self, FENCED};
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::groups::GroupStatus;
 use crate::shell::quote;
-
-const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// Fails if the source is the standby of a third cluster, which would stay writable too.
 pub(super) async fn check_roles(
@@ -37,31 +36,21 @@ pub(super) async fn check_roles(
     Ok(())
 }
 
-/// Fails if the target deletes or compacts records that the source keeps, or the reverse.
-pub(super) async fn check_policies(copier: &Copier<'_>) -> Result {
-    if copier.setup.options.configs.contains_key(CLEANUP_POLICY) {
-        return Ok(()); // the operator has chosen the target's
-    }
-    let [source, target] = copier.setup.sides();
-    let names = copier.topic_names();
-    let on_target = roles::configs(target, &names, &[CLEANUP_POLICY]).await?;
-    let policy = |configs: &BTreeMap<String, String>| {
-        let policy = configs.get(CLEANUP_POLICY).map_or("", String::as_str);
-        (policy.contains("compact"), policy.contains("delete"))
-    };
-    for (name, ours) in roles::configs(source, &names, &[CLEANUP_POLICY]).await? {
-        if on_target
-            .get(&name)
-            .is_some_and(|it| policy(it) != policy(&ours))
-        {
-            return Err(Failure::stop(
-                format!(
-                    "topic {name} has another {CLEANUP_POLICY} on the target, and may lack records there"
-                ),
-                "Delete it on the target, and the mirror copies it again. If it has all that you \
-                 need, give it the source's policy.",
-            ));
-        }
+/// Fails if the target would reject the offsets of a group.
+pub(super) async fn check_unused(copier: &Copier<'_>, groups: &Groups) -> Result {
+    let listed = copier.setup.target.run(ListGroups::default()).await?;
+    for it in (listed.iter()).filter(|it| groups.positions.contains_key(&it.group)) {
+        let (why, remedy) = if !matches!(it.state.as_str(), "Empty" | "Dead") {
+            ("has members", "Stop them")
+        } else if (it.group_type == "share") != groups.share_groups.contains(&it.group) {
+            ("has another type", "Delete it there")
+        } else {
+            continue;
+        };
+        return Err(Failure::stop(
+            format!("group {} {why} on the target", quoted(&it.group)),
+            format!("{remedy} or leave it out with --exclude-groups, and run the cutover again."),
+        ));
     }
     Ok(())
 }
@@ -88,27 +77,4 @@ pub(super) async fn check_retention(copier: &Copier<'_>, groups: &Groups) -> Res
         }
     }
     Ok(())
-}
-
-/// A mirror deletes no group offsets, so the target may have some that the source has deleted.
-pub(super) async fn check_stale_offsets(copier: &Copier<'_>, groups: &Groups) -> Result {
-    let mut theirs = copier.read_groups(&copier.setup.target, false).await?;
-    let ids = copier.partitions();
-    theirs.retain(|id| ids.contains(id));
-    let stale = theirs.positions.iter().filter(|(group, positions)| {
-        let ours = groups.positions.get(*group);
-        ours.is_none_or(|ours| positions.keys().any(|id| !ours.contains_key(id)))
-    });
-    let stale = Vec::from_iter(stale.map(|(group, _)| quoted(group).to_string()));
-    if stale.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::stop(
-        format!(
-            "some groups have offsets on the target that the source lacks: {}",
-            stale.join(", ")
-        ),
-        "If those are obsolete, delete them on the target. To keep them, leave the groups out with \
-         --exclude-groups.",
-    ))
 }

@@ -8,10 +8,10 @@
 //!
 //! A partition without a leader delays each wait, but fails none: it does the same when it has one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_client::admin::DescribePartitionProducers;
+use ottla_client::admin::{DescribePartitionProducers, ProducerDescription};
 use ottla_client::{Admin, TopicPartition};
 use ottla_machine::CollectBTree;
 use ottla_protocol::standby::WRITABLE;
@@ -19,6 +19,7 @@ use ottla_record::copied;
 use ottla_standby::Progress;
 use serde::Serialize;
 
+use super::differences::known_differences;
 use super::roles::{self, PROMOTING};
 use super::status::{self, Status, read_status};
 use crate::connection::Connection;
@@ -53,12 +54,15 @@ pub struct Promoted {
     pub end_offset: Option<i64>,
     /// The offsets that the source had after that, when the mirror last stored its status.
     pub lag: Option<i64>,
-    /// The partition has every record that the source had committed at this time.
+    /// The partition has every record that the source had committed at this time. A copy that is
+    /// known to be wrong has none.
     pub synced_ms: Option<i64>,
     /// The source had the groups' offsets at this time.
     pub group_offsets_ms: Option<i64>,
     /// The transactions whose outcome was not copied.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
+    /// What the mirror has found to differ from the source in its topic, besides the lag.
+    pub differences: Vec<String>,
     /// Whether its leader has confirmed that it accepts writes.
     pub writable: bool,
 }
@@ -70,6 +74,24 @@ pub struct Promotion {
     pub partitions: Vec<Promoted>,
     /// What could not be read or confirmed.
     pub warnings: Vec<String>,
+}
+
+impl Promotion {
+    /// The known differences of all topics.
+    pub fn differences(&self) -> BTreeSet<&String> {
+        let all = self.partitions.iter().flat_map(|it| &it.differences);
+        all.collect_btree()
+    }
+}
+
+fn aborted(producers: Vec<ProducerDescription>) -> Vec<AbortedTransaction> {
+    let open = producers.into_iter().filter_map(|it| {
+        Some(AbortedTransaction {
+            producer_id: it.producer_id & !copied::producer_id(0),
+            first_offset: it.transaction_start_offset?,
+        })
+    });
+    open.collect()
 }
 
 /// Selected standby topics of a cluster.
@@ -174,18 +196,11 @@ impl Standbys {
         let unknown = errors.values().next();
         (promotion.warnings)
             .extend(unknown.map(|it| format!("some open transactions are unknown: {it}")));
+        let differences: BTreeMap<_, _> = (self.sources.iter())
+            .map(|(name, source)| (name.as_str(), known_differences(name, source, &statuses)))
+            .collect_btree();
         for (id, progress) in located {
-            let open = producers
-                .remove(&id)
-                .into_iter()
-                .flatten()
-                .filter_map(|it| {
-                    Some(AbortedTransaction {
-                        producer_id: it.producer_id & !copied::producer_id(0),
-                        first_offset: it.transaction_start_offset?,
-                    })
-                });
-            let open = Vec::from_iter(open);
+            let open = aborted(producers.remove(&id).unwrap_or_default());
             let is_known = progress.target.is_some() && !errors.contains_key(&id);
             let end_offset = progress.target.map(|it| it.end);
             let status: Option<&Status> = statuses.get(&id);
@@ -196,9 +211,12 @@ impl Standbys {
                 lag: status
                     .zip(end_offset)
                     .map(|(it, end)| (it.source_end - end).max(0)),
-                synced_ms: status.and_then(|it| it.synced_ms),
+                synced_ms: status
+                    .filter(|it| it.mismatch.is_none())
+                    .and_then(|it| it.synced_ms),
                 group_offsets_ms: status.and_then(|it| it.groups_ms),
                 aborted_transactions: is_known.then_some(open),
+                differences: differences[&*id.topic].clone(),
                 writable: false,
             });
         }

@@ -20,9 +20,9 @@ use ottla_standby::{Mode, Progress, Settings, Topic};
 
 use super::runner::Runner;
 use crate::mirror::clusters::Side;
-use crate::mirror::failure::{Failure, Result};
+use crate::mirror::failure::{Failure, Result, Scope};
 use crate::mirror::session::Setup;
-use crate::mirror::topics::{self, APPEND_TIME, Action, TIMESTAMP_TYPE, TopicPlan, Topics};
+use crate::mirror::topics::{self, Action, Failures, TopicPlan, Topics};
 use crate::shell::quote;
 
 /// The suffix of a topic whose promotion has started.
@@ -194,25 +194,24 @@ pub(super) fn why_stuck(progress: &Progress) -> &str {
 
 /// Compares source topics with the target, where each must be missing or their standby. It changes
 /// nothing. Each plan has the `standby.source` in its configs.
-pub(super) async fn plan(setup: &Setup, topics: &Topics) -> Result<Vec<TopicPlan>> {
-    let mut plans = topics::plan(setup.sides(), topics, &setup.options).await?;
+pub(super) async fn plan(setup: &Setup, topics: &Topics) -> Result<(Vec<TopicPlan>, Failures)> {
+    let (mut plans, mut failures) =
+        topics::plan_each(setup.sides(), topics, &setup.options).await?;
     let existing = plans.iter().filter(|it| it.action != Action::Create);
     let mut sources = sources(&setup.target, existing.map(|it| &it.topic)).await?;
-    check_promotions(setup, &sources)?;
     for plan in &mut plans {
         let wanted = source_of(&setup.owner.source, &topics[&plan.topic]);
         let source = match (plan.action, sources.remove(&plan.topic)) {
-            (Action::Create, _) => wanted,
-            (_, Some(found)) => check_source(setup, &plan.topic, found, &wanted)?,
-            (_, None) => {
-                let why = format!("topic {} was just deleted on the target", plan.topic);
-                return Err(Failure::retry(why));
-            }
+            (Action::Create, _) => Ok(wanted),
+            (_, Some(found)) => check_source(setup, &plan.topic, found, &wanted),
+            (_, None) => Err(Failure::retry(format!(
+                "topic {} was just deleted on the target",
+                plan.topic
+            ))),
         };
-        plan.configs.insert(SOURCE.to_owned(), source);
-        // Copies keep their timestamps, so the topic can have the source's setting from the start.
-        if plan.wants_append_time && plan.action == Action::Create {
-            (plan.configs).insert(TIMESTAMP_TYPE.to_owned(), APPEND_TIME.to_owned());
+        match source {
+            Ok(source) => _ = plan.configs.insert(SOURCE.to_owned(), source),
+            Err(failure) => _ = failures.insert(plan.topic.clone(), failure),
         }
         if plan.partitions < plan.target_partitions {
             plan.warnings.push(format!(
@@ -221,26 +220,12 @@ pub(super) async fn plan(setup: &Setup, topics: &Topics) -> Result<Vec<TopicPlan
             ));
         }
     }
-    Ok(plans)
+    plans.retain(|it| !failures.contains_key(&it.topic));
+    Ok((plans, failures))
 }
 
-/// Fails if the promotion of some topics has started on the target.
-fn check_promotions(setup: &Setup, sources: &BTreeMap<String, Option<String>>) -> Result {
-    let is_promoting =
-        |source: &Option<String>| source.as_ref().is_some_and(|it| it.ends_with(PROMOTING));
-    let promoting = sources.iter().filter(|(_, it)| is_promoting(it));
-    let names = Vec::from_iter(promoting.map(|(name, _)| name.as_str()));
-    let Some(first) = names.first() else {
-        return Ok(());
-    };
-    let command = (setup.target.connection).command(["topic", "promote"].iter().chain(&names));
-    Err(Failure::stop(
-        format!("topic {first} is being promoted on the target"),
-        format!("To finish that, run: {command}"),
-    ))
-}
-
-/// Returns the source that a topic has on the target, if that is the wanted one.
+/// Returns the source that a topic has on the target, if that is the wanted one. The failure has
+/// the scope of the topic if that is this source's standby, but can no longer follow it.
 fn check_source(setup: &Setup, topic: &str, found: Option<String>, wanted: &str) -> Result<String> {
     let cluster = format!("{}/", setup.owner.source);
     let Some(found) = found else {
@@ -255,30 +240,34 @@ fn check_source(setup: &Setup, topic: &str, found: Option<String>, wanted: &str)
     if found == wanted || found == format!("{cluster}{}", Uuid::ZERO) {
         return Ok(found);
     }
-    let (why, advice) = if found.ends_with(FENCED) {
-        let why = "may have records on the target that the source lacks";
-        let advice = "Run this with --fail-back DIRECTORY, and follow its advice.";
-        (why.to_owned(), advice.to_owned())
+    let failure = |why: &str, advice: &str| Failure::stop(format!("topic {topic} {why}"), advice);
+    Err(if found.ends_with(PROMOTING) {
+        let command = setup.target.connection.command(["topic", "promote", topic]);
+        let advice = format!("To finish that, run: {command}");
+        failure("is being promoted on the target", &advice)
+    } else if found.ends_with(FENCED) {
+        failure(
+            "may have records on the target that the source lacks",
+            "Run this with --fail-back DIRECTORY, and follow its advice.",
+        )
     } else if found.starts_with(&cluster) {
-        (
-            "was recreated on the source".to_owned(),
-            recopy_advice(setup, topic),
-        )
+        Failure {
+            scope: Scope::Topic(topic.to_owned()),
+            ..failure("was recreated on the source", &recopy_advice(setup, topic))
+        }
     } else {
-        let advice = "Leave it out, or check the address of the source.";
-        (
-            format!("is a standby of {} on the target", quote(&found)),
-            advice.to_owned(),
+        failure(
+            &format!("is a standby of {} on the target", quote(&found)),
+            "Leave it out, or check the address of the source.",
         )
-    };
-    Err(Failure::stop(format!("topic {topic} {why}"), advice))
+    })
 }
 
 /// What to do about a standby that cannot continue.
 pub(super) fn recopy_advice(setup: &Setup, topic: &str) -> String {
     let command = setup.target.connection.command(["topic", "delete", topic]);
     format!(
-        "The standby is unchanged, and can be read or promoted. If it has no records that you \
+        "The standby can still be read or promoted. If it has no records that you \
          need, delete it, and the mirror copies the topic again: {command}"
     )
 }

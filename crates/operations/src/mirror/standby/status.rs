@@ -3,7 +3,7 @@
 //!
 //! The status is an offset of the group [`STATUS_GROUP`]: the source's end, with the rest as JSON in
 //! its metadata string. It is deleted with its topic. The copy's progress does not depend on it, but
-//! it keeps the doubt about an inferred gap across a restart of the mirror.
+//! it keeps doubts and findings across a restart of the mirror.
 //!
 //! A promotion replaces it with its own time and the offset -1, for which no tool reports a lag.
 //! That time lets a fail-back reject the wrong direction.
@@ -14,7 +14,7 @@ use ottla_client::{Admin, Error, TopicPartition};
 use ottla_machine::CollectBTree;
 use serde::{Deserialize, Serialize};
 
-use super::group_offsets::{self, FetchPositions, Positions};
+use super::group_offsets::{self, FetchPositions, Groups, Positions};
 use crate::mirror::clusters::Side;
 use crate::mirror::failure::{Failure, Result};
 use crate::units::now_ms;
@@ -22,8 +22,12 @@ use crate::units::now_ms;
 /// The group whose offsets hold the status.
 pub const STATUS_GROUP: &str = "__ottla_standby";
 
+/// The bounds of a stored status. Its texts take at most 2,400 of the default 4,096 bytes.
+const STORED_DIFFERENCES: usize = 4;
+const STORED_TEXT_BYTES: usize = 400;
+
 /// The status of one partition. All times are in milliseconds since the epoch, on the mirror's clock.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
     /// The high watermark on the source.
@@ -35,7 +39,40 @@ pub struct Status {
     pub groups_ms: Option<i64>,
     /// No tombstone or marker from before this time was missed.
     pub checked_ms: Option<i64>,
+    /// Why the partition is no longer copied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop: Option<String>,
+    /// What a comparison has found to be wrong in the copy. Only another comparison removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mismatch: Option<String>,
+    /// In a topic's first partition, what else differs in the topic or in all of its mirror.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<String>,
 }
+
+impl Status {
+    /// Why the partition's records are not those of its source.
+    pub(super) fn problems(&self) -> impl Iterator<Item = &String> {
+        self.stop.iter().chain(&self.mismatch)
+    }
+
+    /// The metadata string, which must fit in `offset.metadata.max.bytes`.
+    fn encode(&self) -> String {
+        let mut short = self.clone();
+        if STORED_DIFFERENCES < short.differences.len() {
+            let more = short.differences.drain(STORED_DIFFERENCES - 1..).count();
+            let text = format!("{more} more differences, which the mirror's log names");
+            short.differences.push(text);
+        }
+        let problems = short.stop.iter_mut().chain(&mut short.mismatch);
+        for text in problems.chain(&mut short.differences) {
+            text.truncate(text.floor_char_boundary(STORED_TEXT_BYTES));
+        }
+        serde_json::to_string(&short).expect("a status has only numbers and strings")
+    }
+}
+
+pub(super) type Statuses = BTreeMap<TopicPartition, Status>;
 
 /// What a promotion stores.
 #[derive(Serialize, Deserialize)]
@@ -70,12 +107,20 @@ pub async fn read_status(
     Ok(statuses.collect_btree())
 }
 
-pub(super) async fn write(side: &Side, statuses: &BTreeMap<TopicPartition, Status>) -> Result {
-    let positions = statuses.iter().map(|(id, status)| {
-        let metadata = serde_json::to_string(status).expect("a status has only numbers");
-        (id.clone(), (status.source_end, metadata))
-    });
+pub(super) async fn write(side: &Side, statuses: &Statuses) -> Result {
+    let positions = statuses.iter();
+    let positions = positions.map(|(id, it)| (id.clone(), (it.source_end, it.encode())));
     commit(side, positions.collect_btree()).await
+}
+
+/// Changes the stored statuses for which `change` returns true.
+pub(super) async fn amend(
+    side: &Side,
+    mut change: impl FnMut(&TopicPartition, &mut Status) -> bool,
+) -> Result {
+    let mut statuses = side.check(read_status(&side.admin).await)?;
+    statuses.retain(|id, it| change(id, it));
+    write(side, &statuses).await
 }
 
 /// The time of each topic's promotion, if that is still stored.
@@ -99,7 +144,10 @@ pub(super) async fn write_promotion(
 }
 
 async fn commit(side: &Side, positions: Positions) -> Result {
-    let groups = BTreeMap::from([(STATUS_GROUP.to_owned(), positions)]);
+    let groups = Groups {
+        positions: BTreeMap::from([(STATUS_GROUP.to_owned(), positions)]),
+        ..Groups::default()
+    };
     match group_offsets::commit(side, &groups)
         .await
         .remove(STATUS_GROUP)

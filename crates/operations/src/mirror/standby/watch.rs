@@ -1,20 +1,24 @@
-//! Turns what a pump reports about its partitions into their status, and into warnings and failures.
+//! Turns what a pump reports about its partitions into their status, and into warnings.
 //!
 //! Compaction removes a tombstone or a marker `delete.retention.ms` after it first sees it. A
 //! partition is *in doubt* if the pump has met compacted batches after lagging by half of that. The
 //! clock only decides when to look: a comparison then shows whether anything was missed. It also
 //! checks each gap that the pump has inferred from an empty fetch.
+//!
+//! Invariant: `synced_ms` stands still while a partition is in doubt, stopped or known to be wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::{ErrorCode, TopicPartition};
+use ottla_machine::Time;
 use ottla_protocol::standby::{NOT_AT_END, OTHER_SOURCE, WRITABLE};
 use ottla_standby::{Obstacle, Progress, Side, Stop};
 
 use super::roles::recopy_advice;
 use super::runner::Runner;
-use super::status::Status;
+use super::starts;
+use super::status::{Status, Statuses};
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::session::Setup;
 use crate::mirror::tombstones::Checked;
@@ -34,15 +38,21 @@ struct Watched {
     compacted_fetches: u64,
     skipped_ends: u64,
     is_in_doubt: bool,
+    /// What has stopped it in this process. The status may have the stop of an earlier one.
+    stop: Option<Failure>,
+    /// The mismatch that the target had when it was last read.
+    stored_mismatch: Option<String>,
 }
 
 /// The state of all partitions.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Summary {
     pub lag: u64,
     /// The oldest time up to which a partition is complete, unless one never was.
     pub synced_ms: Option<i64>,
     pub stopped_partitions: usize,
+    /// The problem of one partition that waiting will not remove.
+    pub stop: Option<Failure>,
 }
 
 #[derive(Debug, Default)]
@@ -71,6 +81,7 @@ impl Watch {
         is_new: bool,
         now_ms: i64,
     ) {
+        let has_status = stored.is_some();
         let mut status = stored.unwrap_or_default();
         if is_new {
             status.checked_ms = Some(now_ms);
@@ -78,11 +89,13 @@ impl Watch {
         // An earlier mirror may have ended between copying compacted batches and its comparison.
         let is_in_doubt = !is_new && is_overdue(&self.tombstone_ms, &id, &status, now_ms);
         self.partitions.entry(id).or_insert(Watched {
+            is_in_doubt: is_in_doubt || status.mismatch.is_some(),
+            stored_mismatch: status.mismatch.clone(),
             status,
-            has_status: stored.is_some(),
+            has_status,
             compacted_fetches: 0,
             skipped_ends: 0,
-            is_in_doubt,
+            stop: None,
         });
     }
 
@@ -91,26 +104,61 @@ impl Watch {
         self.tombstone_ms.remove(topic);
     }
 
-    /// The partitions in doubt, each with a number that changes with further doubts.
-    pub(super) fn doubts(&self) -> BTreeMap<TopicPartition, u64> {
-        let doubted = self.partitions.iter().filter(|(_, it)| it.is_in_doubt);
-        BTreeMap::from_iter(doubted.map(|(id, it)| (id.clone(), it.compacted_fetches)))
-    }
-
-    /// Ends doubts after a comparison that started at `checked_ms`.
-    pub(super) fn clear(&mut self, doubts: &BTreeMap<TopicPartition, u64>, checked_ms: i64) {
-        for (id, number) in doubts {
-            if let Some(it) = self.partitions.get_mut(id) {
-                it.is_in_doubt = it.compacted_fetches != *number;
-                it.status.checked_ms = (!it.is_in_doubt).then_some(checked_ms);
-            }
+    /// Requests a comparison of a topic.
+    pub(super) fn doubt(&mut self, topic: &str) {
+        for (_, it) in (self.partitions.iter_mut()).filter(|(id, _)| *id.topic == *topic) {
+            it.is_in_doubt = true;
         }
     }
 
-    /// The status of each partition whose end on the source is known.
-    pub(super) fn statuses(&self) -> impl Iterator<Item = (&TopicPartition, Status)> {
-        let known = self.partitions.iter().filter(|(_, it)| it.has_status);
-        known.map(|(id, it)| (id, it.status))
+    /// The partitions in doubt that can catch up, each with a number that changes with further doubts.
+    pub(super) fn doubts(&self) -> BTreeMap<TopicPartition, u64> {
+        let all = self.partitions.iter();
+        let doubted = all.filter(|(_, it)| it.is_in_doubt && it.stop.is_none());
+        BTreeMap::from_iter(doubted.map(|(id, it)| (id.clone(), it.compacted_fetches)))
+    }
+
+    /// Ends a doubt with the result of a comparison that started at `checked_ms`.
+    pub(super) fn on_compared(
+        &mut self,
+        id: &TopicPartition,
+        doubt: u64,
+        checked_ms: i64,
+        mismatch: Option<String>,
+    ) {
+        if let Some(it) = self.partitions.get_mut(id) {
+            it.is_in_doubt = mismatch.is_none() && it.compacted_fetches != doubt;
+            let is_checked = mismatch.is_none() && !it.is_in_doubt;
+            it.status.checked_ms = is_checked.then_some(checked_ms);
+            it.status.mismatch = mismatch;
+        }
+    }
+
+    /// Takes over the mismatches that other processes have stored, until its own comparison.
+    pub(super) fn on_stored(&mut self, stored: &Statuses) {
+        for (id, it) in &mut self.partitions {
+            let mismatch = stored.get(id).and_then(|it| it.mismatch.clone());
+            if mismatch.is_some() && mismatch != it.stored_mismatch && it.status.mismatch.is_none()
+            {
+                it.is_in_doubt = true;
+                it.status.mismatch.clone_from(&mismatch);
+            }
+            it.stored_mismatch = mismatch;
+        }
+    }
+
+    /// Replaces the differences of each topic.
+    pub(super) fn set_differences(&mut self, of_topic: impl Fn(&str) -> Vec<String>) {
+        for (id, it) in (self.partitions.iter_mut()).filter(|(id, _)| id.partition == 0) {
+            it.status.differences = of_topic(&id.topic);
+        }
+    }
+
+    /// The status of each partition that has anything to report.
+    pub(super) fn statuses(&self) -> Statuses {
+        let all = self.partitions.iter();
+        let known = all.filter(|(_, it)| it.has_status || it.stop.is_some());
+        Statuses::from_iter(known.map(|(id, it)| (id.clone(), it.status.clone())))
     }
 
     /// Notes when the source had the group offsets that are now committed.
@@ -120,7 +168,7 @@ impl Watch {
         }
     }
 
-    /// Takes over the pump's progress. Fails if a partition cannot continue.
+    /// Takes over the pump's progress. Fails only if no partition can be copied.
     pub(super) fn update(
         &mut self,
         setup: &Setup,
@@ -137,10 +185,8 @@ impl Watch {
         runner.read(|pump| {
             for (topic, index, progress) in pump.partitions() {
                 let id = TopicPartition::new(topic.name.clone(), index);
-                let watched = self
-                    .partitions
-                    .get_mut(&id)
-                    .expect("a pumped partition is watched");
+                let watched = self.partitions.get_mut(&id);
+                let watched = watched.expect("a pumped partition is watched");
                 if progress.compacted_fetches != watched.compacted_fetches {
                     if !topic.is_compacted && watched.compacted_fetches == 0 {
                         warnings.push(unexpected_gap(&id));
@@ -149,28 +195,21 @@ impl Watch {
                     watched.is_in_doubt |=
                         is_overdue(&self.tombstone_ms, &id, &watched.status, now_ms);
                 }
-                let age = |at| now.since(at);
-                watched.update(
-                    progress,
-                    progress
-                        .synced_at
-                        .map(|it| now_ms - age(it).as_millis() as i64),
-                );
+                warnings.extend(watched.set_stop(find_stop(setup, &id, progress, now)?, progress));
+                let synced_ms =
+                    (progress.synced_at).map(|it| now_ms - now.since(it).as_millis() as i64);
+                watched.update(progress, synced_ms);
                 summary.lag += progress.lag().unwrap_or(0);
                 summary.synced_ms = summary.synced_ms.min(watched.status.synced_ms);
-                if let Some(stop) = &progress.stop {
-                    return Err(stopped(setup, &id, stop));
-                }
-                let Some(obstacle) = &progress.obstacle else {
-                    continue;
-                };
-                check_obstacle(setup, &id, obstacle, age(obstacle.since))?;
-                if let Some(text) = describe(&id, obstacle, age(obstacle.since)) {
+                summary.stop = summary.stop.take().or_else(|| watched.stop.clone());
+                if watched.status.problems().next().is_some() {
                     summary.stopped_partitions += 1;
-                    obstacles
-                        .entry((obstacle.side, obstacle.code))
-                        .or_insert((0, text))
-                        .0 += 1;
+                } else if let Some(obstacle) = &progress.obstacle
+                    && let Some(text) = describe(&id, obstacle, now.since(obstacle.since))
+                {
+                    summary.stopped_partitions += 1;
+                    let kind = (obstacle.side, obstacle.code);
+                    obstacles.entry(kind).or_insert((0, text)).0 += 1;
                 }
             }
             Ok(())
@@ -187,6 +226,22 @@ impl Watch {
 }
 
 impl Watched {
+    /// Returns the warning about a new stop.
+    fn set_stop(&mut self, stop: Option<Failure>, progress: &Progress) -> Option<String> {
+        let Some(stop) = stop else {
+            // The loss of the source must not erase what the mirror has found.
+            if progress.is_verified && progress.obstacle.is_none() {
+                self.stop = None;
+                self.status.stop = None;
+            }
+            return None;
+        };
+        let warning = self.stop.is_none().then(|| stop.explain());
+        self.status.stop = Some(stop.message.clone());
+        self.stop = Some(stop);
+        warning
+    }
+
     fn update(&mut self, progress: &Progress, synced_ms: Option<i64>) {
         if let Some(end) = progress.source_end {
             self.status.source_end = end;
@@ -198,8 +253,8 @@ impl Watched {
             // The next mirror has the same doubt, if this one ends before its comparison.
             self.status.checked_ms = None;
         }
-        self.status.synced_ms = synced_ms.or(self.status.synced_ms);
-        if !self.is_in_doubt {
+        if !self.is_in_doubt && self.status.problems().next().is_none() {
+            self.status.synced_ms = synced_ms.or(self.status.synced_ms);
             self.status.checked_ms = synced_ms.or(self.status.checked_ms);
         }
     }
@@ -229,30 +284,38 @@ fn unexpected_gap(id: &TopicPartition) -> String {
     )
 }
 
+/// The problem of a partition that waiting will not remove. Fails if all partitions have it.
+fn find_stop(
+    setup: &Setup,
+    id: &TopicPartition,
+    progress: &Progress,
+    now: Time,
+) -> Result<Option<Failure>> {
+    match (&progress.stop, &progress.obstacle) {
+        // The copy continues once `lost_markers` has ended the open transactions.
+        (Some(Stop::Lost(_)), _) if starts::skips_lost(&setup.options) => Ok(None),
+        (Some(stop), _) => Ok(Some(stopped(setup, id, stop))),
+        (None, Some(obstacle)) => blocked(setup, id, obstacle, now.since(obstacle.since)),
+        (None, None) => Ok(None),
+    }
+}
+
 fn stopped(setup: &Setup, id: &TopicPartition, stop: &Stop) -> Failure {
-    let recopy = recopy_advice(setup, &id.topic);
     match stop {
         Stop::Lost(offsets) => {
             let (first, last) = (offsets.start, offsets.end - 1);
-            let why = format!(
-                "the source deleted offsets {first} to {last} of {id} before they were copied"
-            );
-            match setup.options.skip_lost {
-                true => Failure::stop(
-                    format!("{why}, with the end of an open transaction"),
-                    recopy,
+            Failure::stop(
+                format!(
+                    "the source deleted offsets {first} to {last} of {id} before they were copied"
                 ),
-                false => Failure::stop(
-                    why,
-                    "Raise its retention. --skip-lost continues without them.",
-                ),
-            }
+                "--skip-lost continues without them.",
+            )
         }
         Stop::Rewritten(offset) => Failure::stop(
             format!(
                 "the source has rewritten {id}: it has another batch at offset {offset} than the copy"
             ),
-            recopy,
+            recopy_advice(setup, &id.topic),
         ),
         Stop::OldFormat(offset) => Failure::stop(
             format!("{id} has messages from before Kafka 0.11 at offset {offset}"),
@@ -268,30 +331,46 @@ fn stopped(setup: &Setup, id: &TopicPartition, stop: &Stop) -> Failure {
     }
 }
 
-/// Fails if waiting will not remove an obstacle.
-fn check_obstacle(
+fn blocked(
     setup: &Setup,
     id: &TopicPartition,
     obstacle: &Obstacle,
     age: Duration,
-) -> Result {
+) -> Result<Option<Failure>> {
     let Obstacle { side, message, .. } = obstacle;
-    match (side, obstacle.code) {
+    let denial = || {
+        Failure::stop(
+            format!("{side}: cannot copy {id}: {message}"),
+            "The mirror needs Read on the source's topics. On the target, it needs Write on the \
+             cluster, and Read and Write on the topics.",
+        )
+    };
+    Ok(match (side, obstacle.code) {
+        (_, Some(ErrorCode::ClusterAuthorizationFailed)) => return Err(denial()),
+        (_, Some(ErrorCode::TopicAuthorizationFailed)) => Some(denial()),
         (Side::Source, Some(ErrorCode::OffsetOutOfRange)) if TRUNCATED_AFTER <= age => {
-            Err(Failure::stop(
+            Some(Failure::stop(
                 format!("the source has truncated {id}: {message}"),
                 recopy_advice(setup, &id.topic),
             ))
         }
-        (_, Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)) => {
-            Err(Failure::stop(
-                format!("{side}: cannot copy {id}: {message}"),
-                "The mirror needs Read on the source's topics. On the target, it needs Write on the \
-             cluster, and Read and Write on the topics.",
+        // The copy of a raised limit may be on its way.
+        (Side::Target, Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
+            if WARN_AFTER <= age =>
+        {
+            Some(Failure::stop(
+                format!("target: {id} rejects a batch {message}"),
+                "Raise the limit of the target's topic.",
             ))
         }
-        _ => Ok(()),
-    }
+        (_, Some(ErrorCode::CorruptMessage | ErrorCode::InvalidRecord)) if WARN_AFTER <= age => {
+            Some(Failure::stop(
+                format!("{side}: cannot copy {id}: {message}"),
+                "The mirror keeps trying. Repair or delete that batch on the source.",
+            ))
+        }
+        _ => None,
+    })
 }
 
 /// The warning about an obstacle, once it deserves one.
@@ -300,11 +379,6 @@ fn describe(id: &TopicPartition, obstacle: &Obstacle, age: Duration) -> Option<S
     match (side, obstacle.code) {
         // The first two follow a promotion, which has its own message. The third is another mirror.
         (Side::Target, Some(WRITABLE | OTHER_SOURCE | NOT_AT_END)) => None,
-        (Side::Target, Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) => {
-            Some(format!(
-                "target: {id} rejects a batch {message}. Raise the limit of the target's topic"
-            ))
-        }
         _ => (WARN_AFTER <= age).then(|| format!("{side}: cannot copy {id}: {message}")),
     }
 }

@@ -1,0 +1,279 @@
+//! The loops of a running mirror. A cutover calls their steps itself.
+//!
+//! Invariant: neither group offsets nor log start offsets lead the data. They are read first, then
+//! the source's topics, and then the ends of all partitions. The target gets them when it has reached
+//! all those ends.
+
+mod offsets;
+mod repairs;
+mod topics;
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use ottla_client::TopicPartition;
+
+pub(super) use offsets::within;
+
+use super::copy::{Copier, Marked};
+use super::runner::first;
+use super::status::{self, Status, Statuses};
+use crate::mirror::failure::{Failure, Result};
+use crate::mirror::options::Event;
+use crate::units::now_ms;
+
+/// How often the groups and topics are read, unless that takes more than half of the time.
+const ROUND: Duration = Duration::from_secs(1);
+/// How often the progress is shown.
+const REPORT_INTERVAL: Duration = Duration::from_millis(200);
+/// How often unchanged offsets are committed again, so that they do not expire.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a comparison waits for all partitions in doubt, before it takes those that are ready.
+const AUDIT_WAIT: Duration = Duration::from_secs(5);
+/// The rate at which unchanged statuses are stored again, and the longest time between two.
+const STATUSES_PER_SECOND: u32 = 200;
+const STATUS_AGE: Duration = Duration::from_secs(15);
+/// Group offsets that are older get a warning.
+const GROUPS_LATE_MS: i64 = 30_000;
+
+impl Copier<'_> {
+    pub(super) async fn run(&self) -> Result<Infallible> {
+        let loops = async {
+            first(&mut [
+                pin!(self.follow_source()),
+                pin!(self.follow_marks()),
+                pin!(self.follow_surroundings()),
+                pin!(self.store_statuses()),
+                pin!(self.audit_doubts()),
+                pin!(self.follow_lost_markers()),
+                pin!(self.follow_schemas()),
+                pin!(self.keep_reporting()),
+            ])
+            .await
+        };
+        self.runner.during(loops).await
+    }
+
+    async fn follow_source(&self) -> Result<Infallible> {
+        let source = &self.setup.source;
+        // The records wait neither for a coordinator nor for all brokers.
+        let started = self.follow_any_broker().await;
+        self.check_start(started)?;
+        loop {
+            let started = Instant::now();
+            let read_ms = now_ms();
+            self.read_starts(ROUND).await;
+            let groups = self.tolerate("reading the groups", self.read_groups(source, false).await);
+            let changed = self.tolerate("the search for topics", self.follow_topics().await);
+            if changed.is_some() {
+                self.setup.metrics.values().contact_ms = now_ms();
+            } else {
+                // Its failure would only repeat the other.
+                _ = self.follow_any_broker().await;
+            }
+            // The other comparisons need not wait for groups that cannot be read.
+            self.state.borrow_mut().groups.get_or_insert_default();
+            if let Some(mut groups) = groups {
+                let ids = self.partitions();
+                groups.retain(|id| ids.contains(id));
+                self.state.borrow_mut().groups = Some(groups.clone());
+                if changed.is_some() {
+                    let starts = self.due_starts();
+                    self.mark(Marked {
+                        groups,
+                        starts,
+                        read_ms,
+                    });
+                }
+            }
+            let took = started.elapsed();
+            self.runner
+                .sleep(ROUND.saturating_sub(took).max(took.min(ROUND)))
+                .await;
+        }
+    }
+
+    /// Fails if the first pass shows a mistake in the command, such as swapped clusters.
+    fn check_start(&self, result: Result) -> Result {
+        let state = self.state.borrow();
+        let has_no_standby = state.topics.is_empty() && state.orphans.is_empty();
+        let is_hopeless = has_no_standby && state.held.values().all(|it| !it.is_transient);
+        match (result, state.held.values().next()) {
+            (Err(failure), _) if !failure.is_transient => Err(failure),
+            (_, Some(failure)) if is_hopeless => Err(failure.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    fn mark(&self, marked: Marked) {
+        let state = &mut *self.state.borrow_mut();
+        // A mark would leave out these topics, although a group may still write to them.
+        if !state.promoted.is_empty() || !state.held.is_empty() {
+            return;
+        }
+        if let Some(mark) = self.runner.change(|pump| pump.mark(self.runner.now())) {
+            (state.marked).retain(|it, _| self.runner.read(|pump| pump.has_mark(*it)));
+            state.marked.insert(mark, marked);
+        }
+    }
+
+    async fn follow_marks(&self) -> Result<Infallible> {
+        let mut committed = offsets::Committed::new();
+        let mut refreshed = Instant::now();
+        loop {
+            self.runner.sleep(REPORT_INTERVAL / 4).await;
+            let Some(reached) = self.runner.change(|pump| pump.take_reached()) else {
+                continue;
+            };
+            let marked = self.state.borrow_mut().marked.remove(&reached.mark);
+            if REFRESH_INTERVAL <= refreshed.elapsed() {
+                committed.clear();
+                refreshed = Instant::now();
+            }
+            let marked = marked.expect("a mark has its groups");
+            let result = self.on_reached(marked, &reached, &mut committed).await;
+            self.tolerate("the commit of group offsets", result);
+        }
+    }
+
+    async fn follow_surroundings(&self) -> Result<Infallible> {
+        loop {
+            let started = Instant::now();
+            let groups = self.state.borrow().groups.clone();
+            let Some(groups) = groups else {
+                self.runner.sleep(REPORT_INTERVAL).await;
+                continue;
+            };
+            let result = self.reconcile_surroundings(&groups).await;
+            let is_transient = result.as_ref().is_err_and(|it| it.is_transient);
+            self.tolerate("the comparison of groups and log starts", result);
+            self.state.borrow_mut().has_reconciled |= !is_transient;
+            self.runner.sleep(topics::rest_after(started)).await;
+        }
+    }
+
+    async fn store_statuses(&self) -> Result<Infallible> {
+        let mut stored = Statuses::new();
+        let mut refreshed = Instant::now();
+        loop {
+            self.runner.sleep(ROUND).await;
+            let checked = self.tolerate("the check for promotions", self.check_roles().await);
+            self.check_any_left()?;
+            if checked.is_none() {
+                continue;
+            }
+            if (ROUND * stored.len() as u32 / STATUSES_PER_SECOND).min(STATUS_AGE)
+                <= refreshed.elapsed()
+            {
+                stored.clear();
+                refreshed = Instant::now();
+            }
+            let result = self.store_changes(&mut stored).await;
+            self.tolerate("storing the status", result);
+        }
+    }
+
+    /// `stored` has the essence of the statuses that need not be stored again.
+    async fn store_changes(&self, stored: &mut Statuses) -> Result {
+        let target = &self.setup.target;
+        // A comparison in another process may have stored a mismatch, which this must not erase.
+        let current = target.check(status::read_status(&target.admin).await)?;
+        self.state.borrow_mut().watch.on_stored(&current);
+        let mut changed = self.statuses();
+        changed.retain(|id, it| stored.get(id) != Some(&essence(it)));
+        status::write(target, &changed).await?;
+        stored.extend(changed.into_iter().map(|(id, it)| (id, essence(&it))));
+        self.store_orphans().await
+    }
+
+    async fn store_orphans(&self) -> Result {
+        let orphans = self.state.borrow().orphans.clone();
+        if orphans.is_empty() {
+            return Ok(());
+        }
+        let stop = |id: &TopicPartition, status: &mut Status| {
+            status.stop = orphans.get(&*id.topic).cloned();
+            status.differences.clear();
+            status.stop.is_some()
+        };
+        status::amend(&self.setup.target, stop).await?;
+        let pending = &mut self.state.borrow_mut().orphans;
+        pending.retain(|name, why| orphans.get(name) != Some(why));
+        Ok(())
+    }
+
+    fn check_any_left(&self) -> Result {
+        let state = self.state.borrow();
+        match state.topics.is_empty() && !state.promoted.is_empty() {
+            true => Err(Failure::stop(
+                "the mirror's topics have been promoted on the target",
+                "To keep a standby of them, run the mirror in the other direction.",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    async fn audit_doubts(&self) -> Result<Infallible> {
+        loop {
+            let started = Instant::now();
+            self.tolerate(
+                "the search for missed tombstones",
+                self.audit(AUDIT_WAIT).await,
+            );
+            self.runner.sleep(ROUND.max(started.elapsed())).await;
+        }
+    }
+
+    async fn follow_lost_markers(&self) -> Result<Infallible> {
+        loop {
+            self.runner.sleep(ROUND).await;
+            self.tolerate("the copy after deleted records", self.abort_lost().await);
+        }
+    }
+
+    async fn follow_schemas(&self) -> Result<Infallible> {
+        loop {
+            // Only a pass can show that a failure has ended.
+            if let Some(schemas) = self.setup.schemas.as_ref().filter(|it| it.is_due()) {
+                let result = schemas.follow(&mut |event| self.show(event)).await;
+                self.tolerate("the copy of schemas", result);
+            }
+            self.runner.sleep(ROUND).await;
+        }
+    }
+
+    async fn keep_reporting(&self) -> Result<Infallible> {
+        let mut is_reported = false;
+        loop {
+            self.runner.sleep(REPORT_INTERVAL).await;
+            self.report()?;
+            let groups_ms = *(self.setup.metrics.values().groups_ms).get_or_insert(self.started_ms);
+            if now_ms() - groups_ms < GROUPS_LATE_MS {
+                is_reported = false;
+            } else if !is_reported && let Some(why) = self.why_groups_wait() {
+                is_reported = true;
+                self.show(Event::Warning(format!("group offsets are delayed: {why}")));
+            }
+        }
+    }
+
+    fn why_groups_wait(&self) -> Option<String> {
+        match self.state.borrow().held.keys().next() {
+            Some(name) => Some(format!(
+                "a group may write to topic {name}, which is not copied"
+            )),
+            None => self.runner.read(|pump| pump.why_marks_wait()),
+        }
+    }
+}
+
+/// A status without its times. A change of this is stored immediately.
+fn essence(status: &Status) -> Status {
+    Status {
+        synced_ms: None,
+        groups_ms: None,
+        checked_ms: status.checked_ms.and(Some(0)),
+        ..status.clone()
+    }
+}

@@ -1,0 +1,144 @@
+//! Gives standby partitions the log start offsets of their sources, and finds those that differ.
+//!
+//! A standby that follows the start loses nothing if the source deletes records before they are
+//! copied: it would have deleted them too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use ottla_client::admin::{DeleteRecords, ListPartitionOffsets, PartitionOffset};
+use ottla_client::{Admin, Start, TopicPartition};
+use ottla_machine::CollectBTree;
+
+use super::roles;
+use crate::mirror::clusters::{CONCURRENT_CALLS, Offsets, Ranges, Side};
+use crate::mirror::configs::{CLEANUP_POLICY, Configs, RETENTION_BYTES, RETENTION_MS};
+use crate::mirror::failure::{Failure, Result};
+use crate::mirror::options::Options;
+use crate::mirror::session::Setup;
+use crate::units::now_ms;
+
+const RETENTION: [&str; 3] = [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS];
+
+/// False if the operator has given the standbys their own retention.
+pub(super) fn are_followed(options: &Options) -> bool {
+    !RETENTION.iter().any(|it| options.configs.contains_key(*it))
+}
+
+/// Whether the copy continues after records that the source has deleted before they were copied.
+pub(super) fn skips_lost(options: &Options) -> bool {
+    options.skip_lost || are_followed(options)
+}
+
+/// Whether brokers delete a topic's records by offset.
+pub(super) fn can_move(configs: &Configs) -> bool {
+    let policy = configs.get(CLEANUP_POLICY);
+    policy.is_some_and(|it| it.contains("delete"))
+}
+
+/// The starts of those partitions whose leaders respond.
+pub(super) async fn read(admin: &Admin, ids: impl IntoIterator<Item = TopicPartition>) -> Offsets {
+    let listed = admin.run(ListPartitionOffsets::new(ids, Start::Earliest));
+    let (found, _) = listed.await.unwrap_or_default().split();
+    let starts = found.into_iter().map(|(id, it)| (id, it.offset));
+    starts.collect_btree()
+}
+
+/// Deletes the records before some offsets. A topic that fails stops no other.
+pub(super) async fn trim(target: &Side, starts: &Offsets) -> Result {
+    let mut topics: BTreeMap<&str, DeleteRecords> = BTreeMap::new();
+    for (id, start) in starts {
+        let offset = PartitionOffset::new(&id.topic, id.partition, *start);
+        topics.entry(&id.topic).or_default().before.push(offset);
+    }
+    let mut result = Ok(());
+    for chunk in Vec::from_iter(topics.into_values()).chunks(CONCURRENT_CALLS) {
+        for call in Vec::from_iter(chunk.iter().map(|it| target.admin.run(it.clone()))) {
+            result = result.and(target.check(call.await).map(drop));
+        }
+    }
+    result
+}
+
+/// The partitions whose starts differ in a way that neither retention nor the mirror will end.
+pub(super) async fn differences(
+    setup: &Setup,
+    ids: &BTreeSet<TopicPartition>,
+) -> Result<Vec<(TopicPartition, String)>> {
+    let [source, target] = setup.sides();
+    if !are_followed(&setup.options) {
+        return Ok(Vec::new());
+    }
+    // The source is read last, so its starts cannot be lower because of the order.
+    let on_target = target.offsets(ids, Start::Earliest).await?;
+    let on_source = source.offsets(ids, Start::Earliest).await?;
+    let unequal = Vec::from_iter(ids.iter().filter(|id| on_source[*id] != on_target[*id]));
+    let names: BTreeSet<_> = unequal
+        .iter()
+        .map(|it| it.topic.to_string())
+        .collect_btree();
+    let configs = roles::configs(source, &names, &RETENTION).await?;
+    let mut differences = Vec::new();
+    for id in unequal {
+        let Some(configs) = configs.get(&*id.topic) else {
+            continue; // it was just deleted
+        };
+        let (ours, theirs) = (on_source[id], on_target[id]);
+        let why = if ours < theirs && !has_expired(source, id, theirs, configs).await? {
+            let last = theirs - 1;
+            format!(
+                "the target has deleted offsets {ours} to {last} of {id}, which the source keeps"
+            )
+        } else if theirs < ours
+            && !can_move(configs)
+            && has_records(target, id, theirs..ours).await?
+        {
+            format!(
+                "the target keeps records of {id} before offset {ours}, where the source starts"
+            )
+        } else {
+            continue;
+        };
+        differences.push((id.clone(), why));
+    }
+    Ok(differences)
+}
+
+/// Whether the source is about to delete its records before `end`. Each cluster deletes whole
+/// segments, so either can be first.
+async fn has_expired(
+    source: &Side,
+    id: &TopicPartition,
+    end: i64,
+    configs: &Configs,
+) -> Result<bool> {
+    let limit = |name| configs.get(name)?.parse::<i64>().ok().filter(|it| 0 <= *it);
+    if !can_move(configs) {
+        return Ok(false);
+    }
+    if limit(RETENTION_BYTES).is_some() {
+        return Ok(true);
+    }
+    let Some(retention_ms) = limit(RETENTION_MS) else {
+        return Ok(false);
+    };
+    let oldest = Start::Timestamp((now_ms() - retention_ms).max(0));
+    let first_kept = source.offsets([id], oldest).await?[id];
+    Ok(first_kept < 0 || end <= first_kept)
+}
+
+async fn has_records(side: &Side, id: &TopicPartition, range: Range<i64>) -> Result<bool> {
+    let end = side.stable_offsets([id]).await?[id].min(range.end);
+    let ranges = Ranges::from([(id.clone(), range.start..end)]);
+    let mut has_any = false;
+    let read = side.read(ranges, |_| {
+        has_any = true;
+        Err(Failure::retry("one record is enough"))
+    });
+    let result = read.await;
+    if has_any {
+        Ok(true)
+    } else {
+        result.map(|()| false)
+    }
+}

@@ -1,0 +1,141 @@
+"""What follows a standby's source besides its records: configs, log starts and share groups."""
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from confluent_kafka import ShareConsumer
+from standbys import StandbyPair, config_of, ends, placed, start_of, transactional, values
+from stored_records import SECONDS, commit, committed
+from test_cli_mirror import SETTINGS as MIRROR_SETTINGS
+from test_cli_mirror import Pair, eventually
+
+pytestmark = pytest.mark.ottla_only
+
+SETTINGS = {**MIRROR_SETTINGS, "share.coordinator.state.topic.num.partitions": "1"}
+
+
+@pytest.fixture(scope="module")
+def target(shared: Callable[..., Any]) -> Any:
+    return shared("target", settings=SETTINGS).start()
+
+
+@pytest.fixture
+def pair(tmp_path: Path, broker: Any, target: Any, name: str) -> Iterator[StandbyPair]:
+    made = StandbyPair(tmp_path, broker, target, name)
+    yield made
+    made.close()
+
+
+def test_configs_follow_and_count_as_differences_until_then(pair: StandbyPair) -> None:
+    topic = pair.topic
+    configs = {"min.insync.replicas": "3", "flush.on.ack": "true", "preallocate": "true", "min.cleanable.dirty.ratio": "0.50"}
+    pair.create(1, {**configs, "retention.ms": "3600000", "segment.ms": "60000"})
+    pair.old("produce", topic, "-v", "a")
+    pair.copy()
+    assert {it: config_of(pair.target, topic, it) for it in configs} == {it: config_of(pair.source, topic, it) for it in configs}
+    assert "Verified" in pair.verify()
+    pair.old("topic", "alter", topic, "-c", "retention.ms=-1", "--yes")
+    assert f"topic {topic} lacks retention.ms=-1 on the target" in pair.verify(code=1)
+    pair.start()
+    eventually(lambda: config_of(pair.target, topic, "retention.ms") == "-1", "the raised retention")
+    pair.old("topic", "alter", topic, "--unset", "segment.ms", "--yes")
+    eventually(lambda: config_of(pair.target, topic, "segment.ms") == config_of(pair.source, topic, "segment.ms"), "the default")
+    assert "Verified" in pair.verify()
+
+
+@pytest.mark.parametrize("kind", [Pair, StandbyPair])
+def test_config_that_the_target_rejects_is_left_out(kind: type[Pair], own: Callable[..., Any], target: Any, tmp_path: Path, name: str) -> None:
+    tiering = {"remote.log.storage.system.enable": "true", "remote.log.storage.url": (tmp_path / "store").as_uri()}
+    (tmp_path / "store").mkdir()
+    pair = kind(tmp_path, own(settings={**SETTINGS, **tiering}).start(), target, name)
+    pair.old("topic", "create", name, "-c", "remote.storage.enable=true", "-c", "segment.ms=60000")
+    pair.old("produce", name, "-v", "a")
+    assert "the target rejects remote.storage.enable=true, which is left out" in pair.cut_over()
+    assert values(target, name) == [b"a"] and config_of(target, name, "segment.ms") == "60000"
+
+
+def test_log_start_follows_after_the_group_offsets(pair: StandbyPair) -> None:
+    topic = group = pair.topic
+    pair.old("produce", topic, stdin="a\nb\nc\n")
+    pair.await_copy(pair.start())
+    commit(pair.source, group, topic, {0: 2})
+    pair.old("topic", "trim", topic, "--before", 2, "--yes")
+    eventually(lambda: start_of(pair.target, topic) == 2, "the start")
+    assert committed(pair.target, group, topic) == {0: 2}
+
+
+@pytest.mark.parametrize("purged", ["all", "marker", "part of the transaction"])
+def test_copy_continues_after_a_purge_during_an_outage(pair: StandbyPair, purged: str) -> None:
+    """Kafka Streams does that to its repartition topics."""
+    topic = group = pair.topic
+    pair.create()
+    producer = transactional(pair.source, topic)
+    producer.begin_transaction()
+
+    def write(value: bytes) -> None:
+        producer.produce(topic, value)
+        assert producer.flush(SECONDS) == 0
+
+    write(b"copied")
+    pair.copy()
+    write(b"purged")
+    write(b"last")
+    producer.commit_transaction(SECONDS)
+    eventually(lambda: ends(pair.source, topic) == {0: 4}, "the marker")
+    if purged != "all":
+        pair.old("produce", topic, "-v", "plain")
+    start = 2 if purged == "part of the transaction" else 4
+    commit(pair.source, group, topic, {0: start})
+    pair.old("topic", "trim", topic, "--before", start, "--yes")
+    mirror = pair.start()
+    eventually(lambda: start_of(pair.target, topic) == start, "the start")
+    pair.old("produce", topic, "-v", "later")
+    pair.await_copy(mirror)
+    assert placed(pair.target, topic) == placed(pair.source, topic)
+    assert committed(pair.target, group, topic) == {0: start} and not pair.differences()
+
+
+def test_compacted_standby_that_keeps_deleted_records_differs(pair: StandbyPair) -> None:
+    topic = pair.topic
+    pair.create(1, {"cleanup.policy": "compact"})
+    pair.old("produce", topic, "-K", "=", stdin="erased=1\nkept=2\n")
+    pair.copy()
+    pair.old("topic", "alter", topic, "-c", "cleanup.policy=compact,delete", "--yes")
+    pair.old("topic", "trim", topic, "--before", 1, "--yes")
+    pair.old("topic", "alter", topic, "-c", "cleanup.policy=compact", "--yes")
+    pair.start()
+    pair.await_difference(f"the target keeps records of {topic}-0 before offset 1")
+
+
+def work(broker: Any, name: str, count: int) -> list[int]:
+    """Finishes the next jobs of the share group that is named after its topic."""
+    worker, done = ShareConsumer({"bootstrap.servers": broker.address, "group.id": name}), []
+    try:
+        worker.subscribe([name])
+        eventually(lambda: done.extend(int(it.value()) for it in worker.poll(0.2)) or count <= len(done), "the jobs")
+        worker.commit_sync(SECONDS)
+    finally:
+        worker.close()
+    return sorted(done)
+
+
+@pytest.mark.parametrize("switch", ["cutover", "disaster"])
+def test_share_group_continues_with_its_backlog_and_configs(pair: StandbyPair, switch: str) -> None:
+    topic = group = pair.topic
+    pair.old("produce", topic, stdin="0\n1\n")
+    assert work(pair.source, topic, 2) == [0, 1]
+    pair.old("group", "config", group, "-c", "share.delivery.count.limit=7", "--yes")
+    pair.old("produce", topic, stdin="2\n3\n4\n")
+    if switch == "cutover":
+        pair.cut_over()
+    else:
+        mirror = pair.start()
+        pair.await_copy(mirror)
+        pair.await_warning(mirror, "Set share.delivery.count.limit=7")
+        eventually(lambda: pair.promote("--dry-run")[0]["group_offsets_ms"], "the group offsets")
+        mirror.kill()
+        pair.promote()
+    assert config_of(pair.target, group, "share.delivery.count.limit", "group") == "7"
+    assert work(pair.target, topic, 3) == [2, 3, 4]
