@@ -277,26 +277,30 @@ def test_rewritten_source_stops_its_partition(pair: StandbyPair, own: Callable[.
     assert ("offset 1" if later else "ends at offset 2, and the source at 1") in pair.verify(code=1)
 
 
-def test_difference_that_verify_finds_is_stored_beside_a_running_mirror(own: Callable[..., Any], broker: Any, tmp_path: Path, name: str) -> None:
-    """The target compacts a topic for a while, which no stop of the pump reveals."""
+@pytest.mark.parametrize("command", ["verify", "cutover"])
+def test_comparison_stores_what_the_targets_own_compaction_has_removed(own: Callable[..., Any], broker: Any, tmp_path: Path, name: str, command: str) -> None:
     pair = StandbyPair(tmp_path, broker, own(settings=SETTINGS).start(), name)
-    topic = pair.topic
     flags = [it for key, value in COMPACTED.items() for it in ("--config", f"{key}={value}")]
+    finding = "the target lacks the record at offset 0"
 
     def is_compacted() -> bool:
-        pair.old("produce", topic, "-k", "roll", "-v", "")
-        return b"old" not in values(pair.target, topic)
+        pair.old("produce", name, "-k", "roll", "-v", "")
+        return b"old" not in values(pair.target, name)
     try:
-        pair.old("produce", topic, "-K", "=", stdin="k=old\nk=new\n")
+        pair.old("produce", name, "-K", "=", stdin="k=old\nk=new\n")
         mirror = pair.start(*flags)
         pair.await_copy(mirror)
         eventually(is_compacted, "compaction")
-        pair.new("topic", "alter", topic, "-c", "cleanup.policy=delete", "--yes")
         assert not pair.differences()
-        finding = "the target lacks the record at offset 0"
-        # The mirror can overwrite the finding in the moment between its read and its write.
-        eventually(lambda: finding in pair.verify(code=1) and finding in pair.differences(), "the stored finding")
-        pair.await_warning(mirror, finding)
+        if command == "verify":
+            pair.new("topic", "alter", name, "-c", "cleanup.policy=delete", "--yes")
+            # The running mirror can overwrite the finding between its read and its write.
+            eventually(lambda: finding in pair.verify(code=1) and finding in pair.differences(), "the stored finding")
+            pair.await_warning(mirror, finding)
+        else:
+            mirror.kill()
+            assert finding in pair.cut_over(code=1)
+            pair.old("produce", name, "-v", "still writable")
         assert finding in pair.differences()
     finally:
         pair.close()

@@ -9,9 +9,10 @@ from typing import Any
 
 import flink
 import pytest
+import test_cli_standby_settings as following
 from brokers import Apache, Broker, Ottla
 from directories import complains, end, sound
-from standbys import StandbyPair, check_batches, placed, survive_disaster, transactional, values, write_codecs
+from standbys import StandbyPair, check_batches, config_of, placed, survive_disaster, transactional, values, write_codecs
 from stored_records import SECONDS, commit, committed
 from test_cli_kafka import SETTINGS, old_kafka, ottla  # noqa: F401
 from test_cli_mirror import compact, eventually, write_transactions
@@ -64,6 +65,25 @@ def test_follows_and_cuts_over(source: str, ottla: Broker, pair_of: Any, request
     assert "Verified 216 records" in output and "now the standby" not in output
     assert committed(ottla, group, topic) == {0: 9, 1: 3}
     pair.check_equal()
+
+
+@pytest.mark.parametrize("purged", ["marker", "part of the transaction"])
+def test_copy_continues_after_a_purge(kafka: Broker, ottla: Broker, pair_of: Any, purged: str) -> None:  # noqa: F811
+    following.test_copy_continues_after_a_purge_during_an_outage(pair_of(kafka, ottla), purged)
+
+
+def test_share_group_moves_with_a_cutover(kafka: Broker, ottla: Broker, pair_of: Any) -> None:  # noqa: F811
+    pair = pair_of(kafka, ottla)
+    topic = group = pair.topic
+    pair.old("group", "config", group, "-c", "share.auto.offset.reset=earliest", "-c", "share.delivery.count.limit=7", "--yes")
+    # Kafka reports the start offset from before the last acknowledgement, so job 1 may be repeated.
+    for job in (0, 1):
+        pair.old("produce", topic, "-v", job)
+        assert following.work(kafka, topic, 1) == [job]
+    pair.old("produce", topic, stdin="2\n3\n")
+    pair.cut_over()
+    assert config_of(ottla, group, "share.delivery.count.limit", "group") == "7"
+    assert following.work(ottla, topic, 2) in ([1, 2, 3], [2, 3])
 
 
 def test_kafka_is_rejected_as_the_target(kafka: Broker, ottla: Broker, pair_of: Any) -> None:  # noqa: F811
