@@ -114,7 +114,7 @@ pub(crate) struct Arguments {
     /// The replication factor of new topics [default: the source's or 3, up to the broker count]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// A config of new topics; repeatable
+    /// A config of new topics and of all standby topics; repeatable
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     config: Vec<(String, String)>,
     /// Compress the copied batches

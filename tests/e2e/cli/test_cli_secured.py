@@ -98,3 +98,28 @@ def test_standby(own: Callable[..., Any], authority: Authority, tmp_path: Path) 
     promotion = bob.run("topic", "promote", "orders")
     assert "Promoted 1 topic" in promotion.stdout and "warning" not in promotion.stderr
     assert new("consume", "orders", "--group", "billing", "--until", "end") == "b\nc\n"
+
+
+def test_standby_cutover_fails_before_it_changes_the_source(own: Callable[..., Any], authority: Authority, tmp_path: Path) -> None:
+    source, target = (secure(own(name), authority).start() for name in ("source", "target"))
+    old, new = (cli_of("admin", node, authority, tmp_path) for node in (source, target))
+    old("produce", "orders", stdin="a\nb\nc\n")
+    old("consume", "orders", "--group", "billing", "--count", 1)
+    command = ["mirror", "orders", "--keep-offsets", "--to", target.address, "--to-command-config", sasl_login(authority, "bob").java(tmp_path)]
+    allow([target], "bob", Resource.TOPIC, "orders", "CREATE ALTER READ WRITE DESCRIBE_CONFIGS ALTER_CONFIGS")
+    allow([target], "bob", Resource.CLUSTER, "kafka-cluster", "WRITE")
+    for group in ("__ottla_standby", "billing"):
+        assert group in old.error(*command, "--cutover")
+        old("produce", "orders", "-v", "still writable")
+        allow([target], "bob", Resource.GROUP, group, "READ")
+    old("topic", "trim", "orders", "--before", 1, "--yes")
+    assert "TOPIC_AUTHORIZATION_FAILED" in old.error(*command, "--cutover")
+    old("produce", "orders", "-v", "still writable")
+    with old.start(*command) as mirror:
+        try:
+            eventually(lambda: new.json("topic", "promote", "orders", "--dry-run")[0]["differences"])
+        finally:
+            mirror.kill()
+    assert "the copy of record deletions fails" in old.error(*command, "--verify")
+    allow([target], "bob", Resource.TOPIC, "orders", "DELETE")
+    assert "Promoted 1 topic" in old(*command, "--cutover")

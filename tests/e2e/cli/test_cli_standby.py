@@ -1,6 +1,7 @@
 """`ottla mirror --keep-offsets` between two real clusters, checked with librdkafka and raw requests."""
 
 import random
+import signal
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -237,6 +238,8 @@ def test_standby_with_its_own_retention_stops_at_lost_records(pair: StandbyPair)
 def test_problem_of_one_topic_stops_no_other(pair: StandbyPair, cause: str) -> None:
     topic, other = pair.topic, f"{pair.topic}-new"
     if cause == "writable on the target":
+        pair.create()
+        pair.copy()
         pair.new("produce", other, "-v", "kept")
     for name in (topic, other):
         pair.old("produce", name, "-v", "kept")
@@ -277,6 +280,26 @@ def test_rewritten_source_stops_its_partition(pair: StandbyPair, own: Callable[.
     assert ("offset 1" if later else "ends at offset 2, and the source at 1") in pair.verify(code=1)
 
 
+def test_mirror_forgets_the_stop_of_a_standby_that_another_has_recreated(pair: StandbyPair, own: Callable[..., Any]) -> None:
+    pair.source = own(settings=SETTINGS).start()
+    pair.old.env["OTTLA_BOOTSTRAP"] = pair.source.address
+    pair.create()
+    backup = back_up(pair.source)
+    pair.old("produce", pair.topic, "-v", "a")
+    pair.copy()
+    restore(pair.source, backup)
+    pair.old("produce", pair.topic, stdin="x\ny\n")
+    mirror = pair.start()
+    pair.await_difference("the source has rewritten")
+    mirror.send_signal(signal.SIGSTOP)
+    pair.new("topic", "delete", pair.topic, "--yes")
+    pair.copy()
+    mirror.send_signal(signal.SIGCONT)
+    pair.old("produce", pair.topic, "-v", "z")
+    pair.await_copy(mirror)
+    eventually(lambda: not pair.differences(), "the end of the stop")
+
+
 @pytest.mark.parametrize("command", ["verify", "cutover"])
 def test_comparison_stores_what_the_targets_own_compaction_has_removed(own: Callable[..., Any], broker: Any, tmp_path: Path, name: str, command: str) -> None:
     pair = StandbyPair(tmp_path, broker, own(settings=SETTINGS).start(), name)
@@ -293,7 +316,11 @@ def test_comparison_stores_what_the_targets_own_compaction_has_removed(own: Call
         eventually(is_compacted, "compaction")
         assert not pair.differences()
         if command == "verify":
+            mirror.kill()
             pair.new("topic", "alter", name, "-c", "cleanup.policy=delete", "--yes")
+            mirror = pair.start()
+            pair.old("produce", name, "-k", "restarted", "-v", "")
+            pair.await_copy(mirror)
             # The running mirror can overwrite the finding between its read and its write.
             eventually(lambda: finding in pair.verify(code=1) and finding in pair.differences(), "the stored finding")
             pair.await_warning(mirror, finding)

@@ -1,5 +1,6 @@
 """The promotion of standby topics, a planned switch, and the way back."""
 
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -39,9 +40,8 @@ def test_promotion_needs_no_source_and_reports_what_it_aborts(pair: StandbyPair)
         producer.flush(SECONDS)
         if value == b"committed":
             producer.commit_transaction(SECONDS)
-    mirror = pair.start("--config", "max.message.bytes=100000")
+    mirror = pair.start("--config", "max.message.bytes=200")
     pair.await_copy(mirror)
-    pair.new("topic", "alter", topic, "-c", "max.message.bytes=200", "--yes")
     pair.old("produce", topic, "-p", 1, "-z", "none", stdin=f"{'x' * 300}\n" * 3)
     eventually(lambda: [it["lag"] for it in pair.promote("--dry-run")] == [0, 3], "the stored lag")
     assert "promote" in pair.new.error("produce", topic, "-v", "early")
@@ -149,6 +149,33 @@ def test_fail_back_saves_the_records_that_only_the_old_source_has(pair: StandbyP
     assert values(pair.source, topic) == [b"a", b"b", b"after", b"lost 1", b"lost 2"]
     assert values(pair.source, intact) == [b"a", b"b", b"after"]
     back.check_equal()
+
+
+@pytest.mark.parametrize(("age_ms", "expected"), [(0, ("diverged", 2)), (7_200_000, ("standby", 0))])
+def test_fail_back_saves_unexpired_records_before_the_new_start(
+    pair: StandbyPair, back: StandbyPair, tmp_path: Path, age_ms: int, expected: tuple[str, int],
+) -> None:
+    pair.create(1, {"retention.ms": "3600000"})
+    producer = Producer({"bootstrap.servers": pair.source.address})
+    for age in (age_ms, age_ms, 0):
+        producer.produce(pair.topic, b"v", timestamp=int(time.time() * 1000) - age)
+        assert producer.flush(SECONDS) == 0
+    pair.copy()
+    pair.promote()
+    pair.new("topic", "trim", pair.topic, "--before", 2, "--yes")
+    result = back.old.json(*back.command, "--fail-back", tmp_path / "saved", code=int(age_ms == 0))[0]
+    assert (result["status"], result["saved_records"]) == expected
+
+
+def test_mirror_with_swapped_clusters_creates_nothing(pair: StandbyPair, back: StandbyPair) -> None:
+    deleted = f"{pair.topic}-new"
+    for name in (pair.topic, deleted):
+        pair.old("produce", name, "-v", "a")
+    pair.copy()
+    pair.old("topic", "delete", deleted, "--yes")
+    assert "is writable on the target" in back.failure(back.start())
+    assert "is a standby of" in back.cut_over(code=1)
+    assert ends(pair.target, deleted) is not None and ends(pair.source, deleted) is None
 
 
 def test_fail_back_lists_a_topic_that_was_never_copied(pair: StandbyPair, back: StandbyPair, tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import ShareConsumer
+from confluent_kafka import Producer, ShareConsumer
 from standbys import StandbyPair, config_of, ends, placed, start_of, transactional, values
 from stored_records import SECONDS, commit, committed
 from test_cli_mirror import SETTINGS as MIRROR_SETTINGS
@@ -43,6 +43,56 @@ def test_configs_follow_and_count_as_differences_until_then(pair: StandbyPair) -
     pair.old("topic", "alter", topic, "--unset", "segment.ms", "--yes")
     eventually(lambda: config_of(pair.target, topic, "segment.ms") == config_of(pair.source, topic, "segment.ms"), "the default")
     assert "Verified" in pair.verify()
+
+
+def await_passes(pair: StandbyPair) -> None:
+    """Waits until the mirror has compared the topic's configs often enough to lower a retention."""
+    for value in ("70000", "80000", "90000"):
+        pair.old("topic", "alter", pair.topic, "-c", f"segment.ms={value}", "--yes")
+        eventually(lambda value=value: config_of(pair.target, pair.topic, "segment.ms") == value, "a pass")
+
+
+@pytest.mark.parametrize("command", ["mirror", "cutover"])
+def test_lowered_retention_follows(pair: StandbyPair, command: str) -> None:
+    pair.old("produce", pair.topic, "-v", "a")
+    pair.copy()
+    pair.old("topic", "alter", pair.topic, "-c", "retention.ms=3600000", "--yes")
+    assert "lacks retention.ms=3600000" in pair.verify(code=1)
+    if command == "mirror":
+        pair.start()
+    else:
+        pair.cut_over()
+    eventually(lambda: config_of(pair.target, pair.topic, "retention.ms") == "3600000", "the lowered retention")
+
+
+def test_existing_standby_gets_its_own_retention_and_keeps_its_records(pair: StandbyPair) -> None:
+    topic, archive = pair.topic, ("--config", "retention.ms=-1")
+    pair.create(1, {"retention.bytes": "1000000"})
+    pair.copy()
+    assert "lacks retention.ms=-1" in pair.verify(*archive, code=1)
+    deleting = ["retention.bytes=900000", "cleanup.policy=compact,delete", "remote.log.delete.on.disable=true"]
+    pair.old("topic", "alter", topic, *(word for it in deleting for word in ("-c", it)), "--yes")
+    pair.start(*archive)
+    await_passes(pair)
+    kept = {"retention.ms": "-1", "retention.bytes": "1000000", "cleanup.policy": "delete", "remote.log.delete.on.disable": "false"}
+    assert {it: config_of(pair.target, topic, it) for it in kept} == kept
+    pair.old("topic", "alter", topic, "-c", "retention.bytes=-1", "--yes")
+    eventually(lambda: config_of(pair.target, topic, "retention.bytes") == "-1", "the raised limit")
+
+
+def test_topic_that_is_recreated_without_an_id_lowers_no_retention(pair: StandbyPair) -> None:
+    topic = pair.topic
+    pair.create(1, {"retention.ms": "-1"})
+    pair.old("produce", topic, "-v", "only copy")
+    pair.copy()
+    cluster = str(config_of(pair.target, topic, "standby.source")).split("/")[0]
+    pair.new("topic", "alter", topic, "-c", f"standby.source={cluster}/{'A' * 22}", "--yes")
+    pair.old("topic", "delete", topic, "--yes")
+    pair.create(1, {"retention.ms": "60000"})
+    pair.old("produce", topic, stdin="x\ny\n")
+    pair.await_warning(pair.start(), "the source has rewritten")
+    await_passes(pair)
+    assert config_of(pair.target, topic, "retention.ms") == "-1"
 
 
 @pytest.mark.parametrize("kind", [Pair, StandbyPair])
@@ -95,6 +145,42 @@ def test_copy_continues_after_a_purge_during_an_outage(pair: StandbyPair, purged
     pair.await_copy(mirror)
     assert placed(pair.target, topic) == placed(pair.source, topic)
     assert committed(pair.target, group, topic) == {0: start} and not pair.differences()
+
+
+def open_transaction(pair: StandbyPair, name: str) -> Producer:
+    producer = transactional(pair.source, f"{pair.topic}-{name}")
+    producer.begin_transaction()
+    producer.produce(pair.topic, name.encode())
+    assert producer.flush(SECONDS) == 0
+    return producer
+
+
+def test_copy_continues_if_the_source_starts_inside_the_next_batch(pair: StandbyPair) -> None:
+    pair.create()
+    producer = open_transaction(pair, "open")
+    pair.copy()
+    pair.old("produce", pair.topic, "-X", "linger.ms=500", stdin="purged\nkept\n")
+    producer.commit_transaction(SECONDS)
+    eventually(lambda: ends(pair.source, pair.topic) == {0: 4}, "the marker")
+    pair.old("topic", "trim", pair.topic, "--before", 2, "--yes")
+    pair.start()
+    eventually(lambda: start_of(pair.target, pair.topic) == 2, "the start")
+    pair.check_equal()
+
+
+def test_partition_stops_while_a_purge_leaves_no_offsets_for_markers(pair: StandbyPair) -> None:
+    pair.create()
+    producers = [open_transaction(pair, it) for it in "ab"]
+    pair.copy()
+    for producer in producers:
+        producer.commit_transaction(SECONDS)
+    eventually(lambda: ends(pair.source, pair.topic) == {0: 4}, "the markers")
+    pair.old("topic", "trim", pair.topic, "--before", 3, "--yes")
+    mirror = pair.start()
+    pair.await_difference("leaves no offsets for the markers")
+    pair.old("topic", "trim", pair.topic, "--before", 4, "--yes")
+    pair.await_copy(mirror)
+    eventually(lambda: not pair.differences(), "the end of the stop")
 
 
 def test_compacted_standby_that_keeps_deleted_records_differs(pair: StandbyPair) -> None:

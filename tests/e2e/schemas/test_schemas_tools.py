@@ -413,6 +413,28 @@ def test_registry_reuses_no_uncopied_id_after_a_disaster(pair: list[Site]) -> No
     assert new.get("/subjects?deleted=true") == ["copied", "later"]
 
 
+@pytest.mark.parametrize("is_shared", [False, True])
+@pytest.mark.parametrize("switch", ["cutover", "fail-back"])
+def test_registry_of_a_demoted_cluster_reuses_no_id(pair: list[Site], switch: str, is_shared: bool) -> None:
+    old, new = pair
+    old.register("copied", '"int"')
+    old("produce", "orders", "-v", "a")
+    url = old.url.replace("127.0.0.1", "localhost") if is_shared else new.url
+    forth = ["mirror", "orders", "--keep-offsets", "--to", new.node.address, "--to-registry", url]
+    if switch == "cutover":
+        old(*forth, "--cutover")
+    else:
+        with running(old, *forth):
+            wait_until(lambda: new.json("topic", "list") and (is_shared or new.get("/subjects")), "the copy", DEADLINE_SECONDS, 0.1)
+            new("consume", "orders", "--count", 1)
+        new("topic", "promote", "orders")
+        new("schema", "mode", "--set", "READWRITE")
+        new("mirror", "orders", "--keep-offsets", "--to", old.node.address, "--registry", url, "--to-registry", old.url, "--fail-back", "saved")
+    assert old.get("/mode")["mode"] == ("READWRITE" if is_shared else "IMPORT")
+    old("schema", "mode", "--set", "READWRITE")
+    assert old.register("later", '"string"') == (2 if is_shared else 100_002)
+
+
 def test_mirror_handles_aliases_and_reserves_deleted_ids(pair: list[Site]) -> None:
     old, new = pair
     source, cutover = Registry(old.node), ["mirror", "--to-registry", new.url, "--cutover"]

@@ -23,13 +23,17 @@ pub(super) const RETENTION_BYTES: &str = "retention.bytes";
 pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 const MESSAGE_BYTES: &str = "max.message.bytes";
+const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+
+/// A standby has its own retention if the operator names one of these.
+pub(super) const RETENTION: [&str; 3] = [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS];
 
 /// These decide which records a topic keeps, so they are copied even if they are broker defaults.
 pub(super) const ESSENTIAL: [&str; 6] = [
     CLEANUP_POLICY,
     DELETE_RETENTION,
     MESSAGE_BYTES,
-    "min.compaction.lag.ms",
+    COMPACTION_LAG,
     RETENTION_BYTES,
     RETENTION_MS,
 ];
@@ -111,6 +115,51 @@ pub(super) fn changes(wanted: &Configs, target: &[ConfigEntry]) -> Changes {
         }
     }
     changes
+}
+
+/// Whether the configs that the operator has named give standbys their own retention.
+pub(super) fn has_own_retention(named: &Configs) -> bool {
+    RETENTION.iter().any(|it| named.contains_key(*it))
+}
+
+/// Whether a new value can make a topic delete records that its current one keeps.
+fn may_delete(name: &str, value: Option<&str>, current: Option<&str>) -> bool {
+    // A negative limit is none.
+    let limit = |it: Option<&str>| Some(it?.parse::<i64>().ok()?.cast_unsigned());
+    match name {
+        CLEANUP_POLICY => value
+            .zip(current)
+            .is_none_or(|(value, current)| value.split(',').any(|it| !current.contains(it.trim()))),
+        COMPACTION_LAG | DELETE_RETENTION | RETENTION_BYTES | RETENTION_MS => {
+            (limit(value).zip(limit(current))).is_none_or(|(value, current)| value < current)
+        }
+        _ => name.starts_with("remote."),
+    }
+}
+
+/// The changes that a standby needs, and apart from them those of its source that can delete
+/// records. A standby with its own retention gets none of the latter.
+pub(super) fn standby_changes(
+    wanted: &Configs,
+    named: &Configs,
+    target: &[ConfigEntry],
+) -> (Changes, Changes) {
+    let current = |name: &str| target.iter().find(|it| it.name == name)?.value.as_deref();
+    let mut changes = changes(wanted, target);
+    changes.retain(|name, _| !named.contains_key(name));
+    let deleting = changes.extract_if(.., |name, it| {
+        may_delete(name, it.as_deref(), current(name))
+    });
+    let mut deleting: Changes = deleting.collect_btree();
+    if has_own_retention(named) {
+        deleting.clear();
+    }
+    for (name, value) in named.iter().filter(|it| it.0 != SOURCE) {
+        if !current(name).is_some_and(|it| is_same(value, it)) {
+            changes.insert(name.clone(), Some(value.clone()));
+        }
+    }
+    (changes, deleting)
 }
 
 /// Whether the target does not accept a config.

@@ -29,7 +29,7 @@ pub struct Options {
     pub excluded_groups: Vec<Pattern>,
     /// The replication factor of new topics.
     pub replication_factor: Option<i16>,
-    /// Configs of new topics, which replace those of the source. A standby does not follow these.
+    /// Configs of new topics, which replace those of the source. An existing standby gets them too.
     pub configs: BTreeMap<String, String>,
     /// Whether to continue without the records that retention has deleted before they were copied,
     /// and without those that a compacted topic rejects because they have no key.

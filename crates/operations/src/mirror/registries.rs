@@ -18,11 +18,9 @@ use serde::Serialize;
 
 use super::catalog::{Catalog, Step, has_alias, name};
 use super::failure::{Failure, Result, Scope};
-use super::schema_ids::{PLACEHOLDER, highest_id, remove_placeholder, reserve};
+use super::schema_ids::{IMPORT, PLACEHOLDER, demote, highest_id, remove_placeholder, reserve};
 use crate::schemas::{if_served, optional};
 use crate::units::count;
-
-const IMPORT: &str = "IMPORT";
 
 /// The changes that a pass has made, or would make.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -371,6 +369,16 @@ impl Registries {
                 .open(None, &mut BTreeSet::new())
                 .and_then(|_| reserve()),
         }
+    }
+
+    /// Puts the source into import mode, because its cluster becomes the standby.
+    pub(super) fn demote_source(&self) -> Result<bool> {
+        on_source(demote(&self.source, &self.target))
+    }
+
+    /// Puts the target into import mode, because its cluster becomes the standby.
+    pub(super) fn demote_target(&self) -> Result<bool> {
+        on_target(demote(&self.target, &self.source))
     }
 
     /// Verifies the copy, gives the subjects their modes, and ends the target's import mode.

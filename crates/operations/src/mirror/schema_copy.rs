@@ -102,6 +102,19 @@ impl SchemaCopy {
         self.call(Registries::finish).await
     }
 
+    /// Stops registrations in the old cluster, with one of the `demote` methods of [`Registries`].
+    pub(super) async fn demote(
+        &self,
+        demote: fn(&Registries) -> Result<bool>,
+        observer: Observer<'_>,
+    ) -> Result {
+        if self.call(demote).await? {
+            let note = "The old cluster's registry now accepts only imports.";
+            observer(Event::Note(note.to_owned()));
+        }
+        Ok(())
+    }
+
     pub(super) fn is_due(&self) -> bool {
         self.state().due.is_none_or(|due| due <= Instant::now())
     }

@@ -6,6 +6,8 @@ use ottla_schema_client::{Definition, Format, Registry, Result, Version};
 use super::catalog::Catalog;
 use crate::schemas::{if_served, optional};
 
+pub(super) const IMPORT: &str = "IMPORT";
+
 /// The subject of a schema that exists only for a moment, to reserve an id.
 pub(super) const PLACEHOLDER: &str = "_ottla_reserved_id";
 
@@ -43,10 +45,33 @@ pub(super) fn remove_placeholder(registry: &Registry) -> Result<()> {
     Ok(())
 }
 
+fn mode(registry: &Registry) -> Result<Option<String>> {
+    Ok(if_served(registry.mode(None, false))?.flatten())
+}
+
+/// Puts a registry into import mode, so that only its successor assigns ids, and so that it skips
+/// the uncopied ones after a disaster. Returns whether it has changed the mode.
+pub(super) fn demote(registry: &Registry, successor: &Registry) -> Result<bool> {
+    let Some(before) = mode(registry)?.filter(|it| it != IMPORT) else {
+        return Ok(false);
+    };
+    let theirs = mode(successor)?;
+    // A registry without import mode cannot be the target of a mirror.
+    if if_served(registry.set_mode(None, IMPORT, true))?.is_none() {
+        return Ok(false);
+    }
+    // Two URLs may lead to one registry, which both clusters use.
+    let is_shared = mode(successor)? != theirs;
+    if is_shared {
+        registry.set_mode(None, &before, true)?;
+    }
+    Ok(!is_shared)
+}
+
 /// Prepares a registry to leave import mode without a cutover: its source may have assigned ids
 /// that were never imported. Returns the next id, or `None` if the registry is in another mode.
 pub fn skip_uncopied_ids(registry: &Registry) -> Result<Option<i32>> {
-    if if_served(registry.mode(None, false))?.flatten().as_deref() != Some("IMPORT") {
+    if mode(registry)?.as_deref() != Some(IMPORT) {
         return Ok(None);
     }
     // An interrupted run may have left it.

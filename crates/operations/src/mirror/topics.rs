@@ -58,6 +58,9 @@ pub struct TopicPlan {
     /// The changes that an existing standby needs.
     #[serde(skip)]
     pub(super) changes: Changes,
+    /// Those that can delete its records, which are not among `changes`.
+    #[serde(skip)]
+    pub(super) deleting_changes: Changes,
     #[serde(skip)]
     pub(super) topic_ids: [String; 2],
     #[serde(skip)]
@@ -357,6 +360,7 @@ fn new_topic(
         lag: 0,
         warnings: Vec::from_iter((!skipped.is_empty()).then_some(warning)),
         changes: Changes::new(),
+        deleting_changes: Changes::new(),
         topic_ids: [topic.id.clone(), String::new()],
         target_partitions: 0,
         wants_append_time,
@@ -375,13 +379,13 @@ fn adapt_to(
     plan.warnings.clear();
     let wanted = std::mem::take(&mut plan.configs);
     if options.keep_offsets {
-        plan.changes = configs::changes(&wanted, entries);
-        (plan.changes).retain(|name, _| !options.configs.contains_key(name));
+        (plan.changes, plan.deleting_changes) =
+            configs::standby_changes(&wanted, &options.configs, entries);
     }
     for it in entries.iter().filter(|it| wanted.contains_key(&it.name)) {
         let (config, value) = (&it.name, it.value.clone().unwrap_or_default());
-        let is_followed = options.keep_offsets && !options.configs.contains_key(config);
-        if value != wanted[config] && ESSENTIAL.contains(&config.as_str()) && !is_followed {
+        if value != wanted[config] && ESSENTIAL.contains(&config.as_str()) && !options.keep_offsets
+        {
             let wanted = &wanted[config];
             (plan.warnings).push(format!(
                 "topic {name} has {config}={value} on the target instead of {wanted}"

@@ -21,6 +21,7 @@ use super::starts;
 use super::status::{STATUS_GROUP, Statuses};
 use super::watch::{Summary, Watch};
 use crate::mirror::clusters::{Offsets, Side};
+use crate::mirror::configs::Changes;
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::options::{Event, Observer};
 use crate::mirror::session::Setup;
@@ -29,8 +30,8 @@ use crate::units::now_ms;
 
 /// A topic that the pump copies.
 pub(super) struct Followed {
-    /// Its id on the source.
-    pub id: String,
+    /// Its ids on the source and on the target.
+    pub ids: [String; 2],
     pub topic: Topic,
     /// Whether its log start offsets follow too.
     pub is_trimmed: bool,
@@ -56,6 +57,10 @@ pub(super) struct State {
     pub topics_due: Option<Instant>,
     /// Whether the other pass has run, so that the stored differences are out of date.
     pub has_reconciled: bool,
+    /// Whether the target has shown a standby of this source, so the clusters are not swapped.
+    pub has_standby: bool,
+    /// The changes of configs that can delete a standby's records, and when they were first read.
+    pub deleting_changes: BTreeMap<String, (Changes, Time)>,
     pub watch: Watch,
     /// The source's groups in the copied partitions, as last read.
     pub groups: Option<Groups>,
@@ -125,7 +130,7 @@ impl<'a> Copier<'a> {
         for change in findings.changed {
             let (owner, setting) = (change.owner(), change.setting());
             self.show(Event::Note(format!(
-                "Set {setting} for {owner}, as on the source."
+                "Set {setting} for {owner} on the target."
             )));
         }
         self.warn_once(&format!("warnings of {what}"), findings.warnings);
@@ -205,6 +210,7 @@ impl<'a> Copier<'a> {
         let mut state = self.state.borrow_mut();
         state.topics.remove(topic);
         state.watch.remove(topic);
+        state.deleting_changes.remove(topic);
         state.starts.retain(|id, _| *id.topic != *topic);
         state.trimmed.retain(|id, _| *id.topic != *topic);
         self.runner.change(|pump| pump.unfollow(topic));

@@ -28,6 +28,7 @@ use crate::mirror::clusters::Offsets;
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::groups::{GroupReport, GroupStatus};
 use crate::mirror::options::Event;
+use crate::mirror::registries::Registries;
 use crate::mirror::run::{Cutover, DRAIN_STALL};
 use crate::mirror::topics;
 use crate::mirror::verify::Verified;
@@ -53,7 +54,9 @@ pub struct Switch {
 pub(super) async fn run(copier: &Copier<'_>) -> Result<Switch> {
     let can_demote = roles::has_standby_topics(&copier.setup.source).await?;
     if can_demote {
-        leave_out_switched(copier, &reversed_sources(copier).await?).await?;
+        let reversed = reversed_sources(copier).await?;
+        preconditions::check_roles(copier, &reversed).await?;
+        leave_out_switched(copier, &reversed).await?;
     }
     let mut names = Vec::new();
     let mut is_demoted = false;
@@ -64,7 +67,10 @@ pub(super) async fn run(copier: &Copier<'_>) -> Result<Switch> {
             return prepare(copier, None).await;
         }
         let reversed = reversed_sources(copier).await?;
-        preconditions::check_roles(copier, &reversed).await?;
+        if let Some(schemas) = copier.setup.schemas.as_ref().filter(|_| !names.is_empty()) {
+            let observer = &mut |event| copier.show(event);
+            schemas.demote(Registries::demote_source, observer).await?;
+        }
         is_demoted = true;
         demote(copier, &reversed).await?;
         prepare(copier, Some(&reversed)).await
@@ -110,7 +116,9 @@ async fn advise(
     if is_demoted {
         let undo = "The source's topics now reject writes. Run the cutover again, or promote them \
                     there to undo it.";
+        let registry = "To undo it, also run `ottla schema mode --set READWRITE` on its registry.";
         let advice = failure.advice.iter().map(String::as_str).chain([undo]);
+        let advice = advice.chain(copier.setup.schemas.as_ref().map(|_| registry));
         failure.advice = Some(Vec::from_iter(advice).join(" "));
     }
     failure
@@ -211,9 +219,16 @@ async fn catch_up(copier: &Copier<'_>) -> Result {
     preconditions::check_unused(copier, &groups).await?;
     let since = copier.runner.now();
     wait_for(copier, || copier.behind(since).is_empty().then_some(())).await?;
+    // The changes of configs that can delete records have waited for that.
+    copier.state.borrow_mut().topics_due = None;
+    copier.follow_topics().await?;
     copier.report()?;
     preconditions::check_retention(copier, &groups).await?;
     copier.reconcile_surroundings(&groups).await?;
+    // The copy starts without the statuses if it cannot read them, but they may have a mismatch.
+    let stored = status::read_status(&setup.target.admin).await;
+    let stored = setup.target.check(stored)?;
+    copier.state.borrow_mut().watch.on_stored(&stored);
     if !copier.audit(DRAIN_STALL).await? {
         return Err(Failure::retry("a compacted partition does not catch up"));
     }
@@ -226,7 +241,8 @@ async fn catch_up(copier: &Copier<'_>) -> Result {
     }
     let mut selected = topics::select(&setup.source, &setup.options).await?;
     selected.retain(|name, _| !copier.state.borrow().promoted.contains(name));
-    differences::require_none(setup, &selected, &wrong, observer).await
+    differences::require_none(setup, &selected, &wrong, observer).await?;
+    preconditions::check_writes(copier, groups).await
 }
 
 async fn demote(copier: &Copier<'_>, reversed: &BTreeMap<String, String>) -> Result {
@@ -338,13 +354,7 @@ async fn prepare(
     let verified = verify(copier).await?;
     check_unchanged(copier, &ends, &groups, is_demoted).await?;
     let groups = within(groups, &reached);
-    let failures = group_offsets::commit(&copier.setup.target, &groups).await;
-    if let Some(why) = failures.into_values().next() {
-        let advice =
-            "Fix that or leave the group out with --exclude-groups, and run the cutover again.";
-        return Err(Failure::stop(why, advice));
-    }
-    copier.trim(copier.due_starts()).await;
+    preconditions::commit_and_trim(copier, &groups, &copier.due_starts()).await?;
     let schemas = match &copier.setup.schemas {
         Some(schemas) => Some(schemas.cut_over(&mut |event| copier.show(event)).await?),
         None => None,

@@ -10,7 +10,7 @@ use ottla_machine::{CollectBTree, quoted};
 
 use super::group_offsets::Groups;
 use super::reconcile::{self, Mode};
-use super::roles::PROMOTING;
+use super::roles::{self, PROMOTING};
 use super::status::{STATUS_GROUP, Status, Statuses};
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::options::{Event, Observer};
@@ -47,7 +47,11 @@ pub(super) async fn require_none(
     statuses: &Statuses,
     observer: Observer<'_>,
 ) -> Result {
-    let (plans, failures, topics) = reconcile::topics(setup, selected, Mode::List).await?;
+    let (mut plans, failures) = roles::plan(setup, selected).await?;
+    for plan in &mut plans {
+        plan.changes.append(&mut plan.deleting_changes);
+    }
+    let (plans, failures, topics) = reconcile::topics(setup, (plans, failures), Mode::List).await?;
     let ids: BTreeSet<_> = plans.iter().flat_map(TopicPlan::ids).collect_btree();
     let selects = |name: &str| name != STATUS_GROUP && setup.options.selects_group(name);
     // The source is read last, so that it has any group that a running mirror has just copied.
@@ -65,8 +69,9 @@ pub(super) async fn require_none(
     all.extend(found.map(|it| it.failure));
     all.extend(stale_offsets(&groups, &copied));
     let stored = ids.iter().filter_map(|id| statuses.get(id));
-    let advice = "The mirror's log has the remedy. A restarted mirror checks the partition again.";
-    all.extend((stored.flat_map(Status::problems)).map(|it| Failure::stop(it, advice)));
+    let advice = "The mirror's log has the remedy. A restarted mirror checks it again.";
+    let stored = stored.flat_map(|it| it.problems().chain(&it.differences));
+    all.extend(stored.map(|it| Failure::stop(it, advice)));
     if let Some(schemas) = &setup.schemas
         && let Some(changes) = schemas.plan().await?.describe()
     {
@@ -91,7 +96,8 @@ fn stale_offsets(source: &Groups, target: &Groups) -> Option<Failure> {
 
 /// One failure that names several, with the advice for the first.
 fn combine(mut all: Vec<Failure>) -> Result {
-    all.dedup();
+    let mut seen = BTreeSet::new();
+    all.retain(|it| seen.insert(it.message.clone()));
     let Some(first) = all.first() else {
         return Ok(());
     };

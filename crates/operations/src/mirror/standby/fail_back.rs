@@ -17,10 +17,11 @@ use super::compare::{self, Subject};
 use super::group_offsets::Groups;
 use super::roles::{self, FENCED};
 use super::runner::Runner;
-use super::saving;
 use super::status::{STATUS_GROUP, read_promotions};
+use super::{saving, starts};
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::options::{Event, Observer};
+use crate::mirror::registries::Registries;
 use crate::mirror::run::DRAIN_STALL;
 use crate::mirror::session::Setup;
 use crate::mirror::topics::{self, Topics};
@@ -81,6 +82,9 @@ pub(super) async fn run(
     let mut intact = BTreeSet::new();
     if can_demote {
         check_direction(setup, &pairs).await?;
+        if let Some(schemas) = setup.schemas.as_ref().filter(|_| !pairs.is_empty()) {
+            schemas.demote(Registries::demote_target, observer).await?;
+        }
         let fenced = pairs
             .iter()
             .map(|it| (it.topic.name.to_string(), Some(it.topic.source.to_string())));
@@ -262,7 +266,10 @@ async fn find_intact(
         it.ids()
             .all(|id| compared[&id].is_verified && is_decided(&id))
     });
-    let likely = Vec::from_iter(likely);
+    let mut likely = Vec::from_iter(likely);
+    let ids = likely.iter().flat_map(|it| it.ids()).collect_btree();
+    let longer = starts::only_on_target(setup, &ids).await?;
+    likely.retain(|it| !longer.contains(&*it.topic.name));
     let subjects = likely.iter().flat_map(|it| {
         it.ids()
             .map(|id| (id, Subject::whole(it.topic.is_compacted)))

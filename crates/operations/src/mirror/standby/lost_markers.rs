@@ -6,7 +6,8 @@
 //! continues after the source's start, those records form a new transaction with the real marker.
 //!
 //! The markers take the first offsets of the gap. A leader accepts them only at its log's end, so a
-//! second mirror cannot add them again.
+//! second mirror cannot add them again. If the source starts inside the batch that the copy needs
+//! next, there is no gap: the standby gets that batch, and its transactions stay open.
 
 use std::ops::RangeInclusive;
 
@@ -23,14 +24,16 @@ use ottla_protocol::messages::{
     AppendStandbyRequest, AppendStandbyResponse, FetchRequest, FetchResponse,
 };
 use ottla_protocol::{ApiKey, EncodeError, Records, Writer};
-use ottla_record::{ABORT, BuilderSettings, Header, control_batch, end_transaction_value};
+use ottla_record::{ABORT, Batch, BuilderSettings, control_batch, end_transaction_value};
 use ottla_standby::limits::REPLICATION_TIMEOUT_MS;
 
-use crate::mirror::failure::{Failure, Result};
+use super::roles::recopy_advice;
+use crate::mirror::failure::{Failure, Result, Scope};
 use crate::mirror::session::Setup;
 use crate::units::now_ms;
 
 /// Aborts the open transactions of a standby that ends at `end`, before its source's start.
+/// The failure has the scope of the partition if the gap is too narrow for their markers.
 pub(super) async fn abort(setup: &Setup, id: &TopicPartition, source: &str, end: i64) -> Result {
     let partitions = vec![id.clone()];
     let producers = (setup.target.all(DescribePartitionProducers { partitions })).await?;
@@ -41,18 +44,30 @@ pub(super) async fn abort(setup: &Setup, id: &TopicPartition, source: &str, end:
     }
     let start = setup.source.offsets([id], Start::Earliest).await?[id];
     let first = setup.source.run(FindFirstBatch(id.clone(), start)).await?;
-    if first.is_none_or(|first| first < end + open.len() as i64) {
-        return Err(Failure::retry(format!(
+    let withheld = || Failure::retry(format!("the source withholds the first batch of {id}"));
+    let (first, batch) = first.ok_or_else(withheld)?;
+    let batches = if first == end && !batch.is_empty() {
+        batch
+    } else if end + open.len() as i64 <= first {
+        let markers = (end..)
+            .zip(&open)
+            .flat_map(|(offset, it)| marker(offset, it));
+        Vec::from_iter(markers).into()
+    } else {
+        let why = format!(
             "the source's start of {id} leaves no offsets for the markers of its open transactions"
-        )));
-    }
-    let markers = (end..)
-        .zip(&open)
-        .flat_map(|(offset, it)| marker(offset, it));
-    let append = AppendMarkers {
+        );
+        let recopy = recopy_advice(setup, &id.topic);
+        let advice = format!("The copy continues when the source deletes more records. {recopy}");
+        return Err(Failure {
+            scope: Scope::Partition(id.clone()),
+            ..Failure::stop(why, advice)
+        });
+    };
+    let append = Append {
         id: id.clone(),
         source: source.to_owned(),
-        batches: Vec::from_iter(markers).into(),
+        batches,
     };
     setup.target.run(append).await
 }
@@ -77,7 +92,7 @@ fn check(id: &TopicPartition, code: i16, message: Option<&str>) -> std::result::
 }
 
 /// Finds the first offset that the copy needs for a log with this start, which can lie inside a
-/// batch. The result is `None` if the broker withholds the batch.
+/// batch, and that batch if the log has any. The result is `None` if the broker withholds it.
 #[derive(Clone)]
 struct FindFirstBatch(TopicPartition, i64);
 
@@ -114,7 +129,7 @@ impl Request for FindFirstBatch {
 }
 
 impl Operation for FindFirstBatch {
-    type Output = Option<i64>;
+    type Output = Option<(i64, Bytes)>;
 
     fn describe(&self) -> String {
         format!("read the first batch of {}", self.0)
@@ -128,18 +143,21 @@ impl Operation for FindFirstBatch {
         Box::new(self.clone())
     }
 
-    fn read(&self, body: &Body, first: &mut Option<i64>) -> std::result::Result<(), Error> {
+    fn read(&self, body: &Body, first: &mut Self::Output) -> std::result::Result<(), Error> {
         let FindFirstBatch(id, start) = self;
         let response = body.decode(FetchResponse::decode)?;
         for it in response.responses.iter().flat_map(|it| &it.partitions) {
             check(id, it.error_code, None)?;
-            let header = match it.records {
-                Some(Records::Bytes(records)) => Header::parse(records).ok(),
+            let batch = match it.records {
+                Some(Records::Bytes(records)) => Batch::parse(records).ok(),
                 _ => None,
             };
-            *first = match header {
-                Some(header) => Some(header.base_offset.min(*start)),
-                None => (it.high_watermark <= *start).then_some(*start),
+            *first = match batch {
+                Some(it) => Some((
+                    it.header().base_offset.min(*start),
+                    Bytes::copy_from_slice(it.bytes()),
+                )),
+                None => (it.high_watermark <= *start).then_some((*start, Bytes::new())),
             };
         }
         Ok(())
@@ -147,13 +165,13 @@ impl Operation for FindFirstBatch {
 }
 
 #[derive(Clone)]
-struct AppendMarkers {
+struct Append {
     id: TopicPartition,
     source: String,
     batches: Bytes,
 }
 
-impl Request for AppendMarkers {
+impl Request for Append {
     fn key(&self) -> ApiKey {
         ApiKey::AppendStandby
     }
@@ -180,12 +198,12 @@ impl Request for AppendMarkers {
     }
 }
 
-impl Operation for AppendMarkers {
+impl Operation for Append {
     type Output = ();
     const WRITES: bool = true;
 
     fn describe(&self) -> String {
-        format!("abort the open transactions of {}", self.id)
+        format!("continue {} after deleted records", self.id)
     }
 
     fn route(&self) -> Route {

@@ -7,19 +7,25 @@ use ottla_client::admin::ListGroups;
 use ottla_machine::quoted;
 
 use super::copy::Copier;
-use super::group_offsets::Groups;
+use super::group_offsets::{self, Groups};
 use super::roles::{self, FENCED};
+use super::starts;
+use crate::mirror::clusters::Offsets;
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::groups::GroupStatus;
+use crate::mirror::run::DRAIN_STALL;
+use crate::mirror::topics;
 use crate::shell::quote;
 
-/// Fails if the source is the standby of a third cluster, which would stay writable too.
+/// Fails if the source is the standby of a third cluster, which would stay writable too, or of a
+/// topic that the target has deleted.
 pub(super) async fn check_roles(
     copier: &Copier<'_>,
     reversed: &BTreeMap<String, String>,
 ) -> Result {
-    let names = copier.topic_names();
-    for (name, found) in roles::sources(&copier.setup.source, &names).await? {
+    let source = &copier.setup.source;
+    let selected = topics::select(source, &copier.setup.options).await?;
+    for (name, found) in roles::sources(source, selected.keys()).await? {
         let Some(found) = found else {
             continue;
         };
@@ -77,4 +83,40 @@ pub(super) async fn check_retention(copier: &Copier<'_>, groups: &Groups) -> Res
         }
     }
     Ok(())
+}
+
+/// Fails if the target would reject the cutover's commits or its deletions of records. This sends
+/// both with the offsets that the target has, because the source's could still lead the data.
+pub(super) async fn check_writes(copier: &Copier<'_>, mut groups: Groups) -> Result {
+    let target = &copier.setup.target;
+    let mut starts = target
+        .offsets(&copier.partitions(), Start::Earliest)
+        .await?;
+    let copied = copier.read_groups(target, false).await?.positions;
+    groups.retain(|id| starts.contains_key(id));
+    for (group, positions) in &mut groups.positions {
+        for (id, position) in positions {
+            let current = copied.get(group).and_then(|it| it.get(id)).cloned();
+            *position = current.unwrap_or((starts[id], String::new()));
+        }
+    }
+    copier.read_starts(DRAIN_STALL).await;
+    let due = copier.due_starts();
+    starts.retain(|id, _| due.contains_key(id));
+    commit_and_trim(copier, &groups, &starts).await
+}
+
+/// Gives the target group offsets and log start offsets, and fails if it rejects any.
+pub(super) async fn commit_and_trim(
+    copier: &Copier<'_>,
+    groups: &Groups,
+    starts: &Offsets,
+) -> Result {
+    let target = &copier.setup.target;
+    if let Some((_, why)) = group_offsets::commit(target, groups).await.pop_first() {
+        let advice =
+            "Fix that or leave the group out with --exclude-groups, and run the cutover again.";
+        return Err(Failure::stop(why, advice));
+    }
+    starts::trim(target, starts).await
 }

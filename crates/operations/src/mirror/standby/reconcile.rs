@@ -13,7 +13,7 @@ use crate::mirror::configs::{self, Change};
 use crate::mirror::creation;
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::session::Setup;
-use crate::mirror::topics::{Action, Failures, TopicPlan, Topics};
+use crate::mirror::topics::{Action, Failures, TopicPlan};
 use crate::units::count;
 
 /// What a pass does about a difference.
@@ -77,14 +77,13 @@ impl Findings {
     }
 }
 
-/// The pass for topics, their partitions and their configs. It also returns the plans of the topics
-/// that can be copied, and why the others cannot.
+/// The pass for topics, their partitions and their configs, from the result of [`roles::plan`]. It
+/// also returns the plans of the topics that can be copied, and why the others cannot.
 pub(super) async fn topics(
     setup: &Setup,
-    selected: &Topics,
+    (mut plans, mut failures): (Vec<TopicPlan>, Failures),
     mode: Mode,
 ) -> Result<(Vec<TopicPlan>, Failures, Findings)> {
-    let (mut plans, mut failures) = roles::plan(setup, selected).await?;
     if mode == Mode::Repair {
         failures.append(&mut creation::apply(&setup.target, &mut plans, &setup.options).await?);
     } else {

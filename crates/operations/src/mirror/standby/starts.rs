@@ -12,17 +12,17 @@ use ottla_machine::CollectBTree;
 
 use super::roles;
 use crate::mirror::clusters::{CONCURRENT_CALLS, Offsets, Ranges, Side};
-use crate::mirror::configs::{CLEANUP_POLICY, Configs, RETENTION_BYTES, RETENTION_MS};
+use crate::mirror::configs::{
+    self, CLEANUP_POLICY, Configs, RETENTION, RETENTION_BYTES, RETENTION_MS,
+};
 use crate::mirror::failure::{Failure, Result};
 use crate::mirror::options::Options;
 use crate::mirror::session::Setup;
 use crate::units::now_ms;
 
-const RETENTION: [&str; 3] = [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS];
-
 /// False if the operator has given the standbys their own retention.
 pub(super) fn are_followed(options: &Options) -> bool {
-    !RETENTION.iter().any(|it| options.configs.contains_key(*it))
+    !configs::has_own_retention(&options.configs)
 }
 
 /// Whether the copy continues after records that the source has deleted before they were copied.
@@ -104,10 +104,34 @@ pub(super) async fn differences(
     Ok(differences)
 }
 
-/// Whether the source is about to delete its records before `end`. Each cluster deletes whole
+/// The topics in which the target has unexpired records before the source's start. Following that
+/// start would delete their only copy.
+pub(super) async fn only_on_target(
+    setup: &Setup,
+    ids: &BTreeSet<TopicPartition>,
+) -> Result<BTreeSet<String>> {
+    let [source, target] = setup.sides();
+    let on_target = target.offsets(ids, Start::Earliest).await?;
+    let on_source = source.offsets(ids, Start::Earliest).await?;
+    let names: BTreeSet<_> = ids.iter().map(|it| it.topic.to_string()).collect_btree();
+    // A size limit does not show which records the source has deleted because of it.
+    let configs = roles::configs(target, &names, &[CLEANUP_POLICY, RETENTION_MS]).await?;
+    let mut found = BTreeSet::new();
+    for id in ids.iter().filter(|id| on_target[*id] < on_source[*id]) {
+        if let Some(configs) = configs.get(&*id.topic)
+            && !has_expired(target, id, on_source[id], configs).await?
+            && has_records(target, id, on_target[id]..on_source[id]).await?
+        {
+            found.insert(id.topic.to_string());
+        }
+    }
+    Ok(found)
+}
+
+/// Whether a cluster is about to delete its records before `end`. Each cluster deletes whole
 /// segments, so either can be first.
 async fn has_expired(
-    source: &Side,
+    side: &Side,
     id: &TopicPartition,
     end: i64,
     configs: &Configs,
@@ -123,7 +147,7 @@ async fn has_expired(
         return Ok(false);
     };
     let oldest = Start::Timestamp((now_ms() - retention_ms).max(0));
-    let first_kept = source.offsets([id], oldest).await?[id];
+    let first_kept = side.offsets([id], oldest).await?[id];
     Ok(first_kept < 0 || end <= first_kept)
 }
 

@@ -104,6 +104,12 @@ impl Watch {
         self.tombstone_ms.remove(topic);
     }
 
+    /// Stops a partition until the pump continues it. Returns the warning about a new stop.
+    pub(super) fn stop(&mut self, id: &TopicPartition, stop: Failure) -> Option<String> {
+        let watched = self.partitions.get_mut(id)?;
+        watched.set_stop(Some(stop), &Progress::default())
+    }
+
     /// Requests a comparison of a topic.
     pub(super) fn doubt(&mut self, topic: &str) {
         for (_, it) in (self.partitions.iter_mut()).filter(|(id, _)| *id.topic == *topic) {

@@ -81,7 +81,7 @@ impl Copier<'_> {
         failures.is_empty()
     }
 
-    pub(in crate::mirror::standby) async fn trim(&self, mut starts: Offsets) {
+    async fn trim(&self, mut starts: Offsets) {
         starts.retain(|id, start| self.state.borrow().trimmed.get(id) < Some(start));
         let result = starts::trim(&self.setup.target, &starts).await;
         if self

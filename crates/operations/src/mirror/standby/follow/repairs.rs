@@ -8,7 +8,7 @@ use ottla_client::TopicPartition;
 use ottla_machine::CollectBTree;
 use ottla_standby::Stop;
 
-use crate::mirror::failure::Result;
+use crate::mirror::failure::{Result, Scope};
 use crate::mirror::options::Event;
 use crate::mirror::standby::compare::{self, Subject};
 use crate::mirror::standby::copy::Copier;
@@ -101,7 +101,15 @@ impl Copier<'_> {
         });
         let mut result = Ok(());
         for (id, (source, end)) in stopped {
-            result = result.and(lost_markers::abort(self.setup, &id, &source, end).await);
+            match lost_markers::abort(self.setup, &id, &source, end).await {
+                Err(stop) if matches!(stop.scope, Scope::Partition(_)) => {
+                    let warning = self.state.borrow_mut().watch.stop(&id, stop);
+                    warning
+                        .into_iter()
+                        .for_each(|it| self.show(Event::Warning(it)));
+                }
+                aborted => result = result.and(aborted),
+            }
             // After a failure too, because another mirror may have moved the end.
             if let Some(followed) = self.state.borrow().topics.get(&*id.topic) {
                 let topic = &followed.topic;

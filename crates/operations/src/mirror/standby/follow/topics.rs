@@ -79,7 +79,7 @@ impl Copier<'_> {
     fn is_followed(&self, topic: &TopicDescription) -> bool {
         let state = self.state.borrow();
         state.topics.get(&topic.name).is_some_and(|it| {
-            it.id == topic.id && topic.partitions.len() <= it.topic.partitions as usize
+            it.ids[0] == topic.id && topic.partitions.len() <= it.topic.partitions as usize
         })
     }
 
@@ -114,8 +114,13 @@ impl Copier<'_> {
     /// Brings the standbys of these topics up to date, and starts to copy the new ones.
     async fn adopt(&self, selected: &Topics, are_all: bool) -> Result<Failures> {
         let names = [CLEANUP_POLICY, DELETE_RETENTION, tiered::ENABLE];
+        let (mut plans, failures) = roles::plan(self.setup, selected).await?;
+        if self.may_be_swapped(&plans, &failures) {
+            return Ok(failures);
+        }
+        plans.iter_mut().for_each(|it| self.admit_deleting(it));
         let (plans, failures, findings) =
-            reconcile::topics(self.setup, selected, Mode::Repair).await?;
+            reconcile::topics(self.setup, (plans, failures), Mode::Repair).await?;
         let copied = plans.iter().map(|it| &it.topic);
         let configs = roles::configs(&self.setup.source, copied, &names).await?;
         let is_resumed =
@@ -156,6 +161,37 @@ impl Copier<'_> {
         Ok(failures)
     }
 
+    /// Whether some topics cannot be standbys, and none is one. The target may then be the cluster
+    /// that clients use, where nothing must be created.
+    fn may_be_swapped(&self, plans: &[TopicPlan], failures: &Failures) -> bool {
+        let state = &mut *self.state.borrow_mut();
+        state.has_standby |= failures.is_empty() && !plans.is_empty()
+            || plans.iter().any(|it| it.action != Action::Create)
+            || failures
+                .values()
+                .any(|it| matches!(it.scope, Scope::Topic(_)));
+        !state.has_standby
+    }
+
+    /// Adds the changes that can delete records to a plan, once all partitions have caught up since
+    /// those were read. Until then, the source may have another history under the same name, and
+    /// the standby the only copy of its own.
+    fn admit_deleting(&self, plan: &mut TopicPlan) {
+        let state = &mut *self.state.borrow_mut();
+        let known = state.deleting_changes.remove(&plan.topic);
+        if plan.deleting_changes.is_empty() {
+            return;
+        }
+        let known = known.filter(|(changes, _)| *changes == plan.deleting_changes);
+        let (changes, since) =
+            known.unwrap_or_else(|| (plan.deleting_changes.clone(), self.runner.now()));
+        let is_behind = self.behind(since).iter().any(|id| *id.topic == *plan.topic);
+        if state.topics.contains_key(&plan.topic) && !is_behind {
+            plan.changes.append(&mut plan.deleting_changes);
+        }
+        (state.deleting_changes).insert(plan.topic.clone(), (changes, since));
+    }
+
     fn announce(&self, plan: &TopicPlan) {
         let (name, partitions) = (&plan.topic, count(plan.partitions, "partition"));
         match plan.action {
@@ -185,8 +221,8 @@ impl Copier<'_> {
         // In Redpanda, a negative time means never.
         let tombstone_ms = tombstone_ms.map_or(0, |it: i64| if it < 0 { i64::MAX } else { it });
         let topic = roles::pumped(described, &plan.configs[SOURCE], is_compacted);
-        let was_replaced =
-            (self.state.borrow().topics.get(&plan.topic)).is_some_and(|it| it.id != described.id);
+        let was_replaced = (self.state.borrow().topics.get(&plan.topic))
+            .is_some_and(|it| it.ids != plan.topic_ids);
         if plan.action == Action::Create || was_replaced {
             self.unfollow(&plan.topic);
         }
@@ -210,7 +246,7 @@ impl Copier<'_> {
             state.watch.add(id, status, is_new, now_ms());
         }
         let followed = Followed {
-            id: described.id.clone(),
+            ids: plan.topic_ids.clone(),
             topic,
             is_trimmed: starts::are_followed(&self.setup.options) && starts::can_move(configs),
         };
