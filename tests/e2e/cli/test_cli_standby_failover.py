@@ -1,5 +1,6 @@
 """The promotion of standby topics, a planned switch, and the way back."""
 
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -39,9 +40,8 @@ def test_promotion_needs_no_source_and_reports_what_it_aborts(pair: StandbyPair)
         producer.flush(SECONDS)
         if value == b"committed":
             producer.commit_transaction(SECONDS)
-    mirror = pair.start()
+    mirror = pair.start("--config", "max.message.bytes=200")
     pair.await_copy(mirror)
-    pair.new("topic", "alter", topic, "-c", "max.message.bytes=200", "--yes")
     pair.old("produce", topic, "-p", 1, "-z", "none", stdin=f"{'x' * 300}\n" * 3)
     eventually(lambda: [it["lag"] for it in pair.promote("--dry-run")] == [0, 3], "the stored lag")
     assert "promote" in pair.new.error("produce", topic, "-v", "early")
@@ -99,15 +99,18 @@ def test_planned_switch_loses_nothing_of_a_producer_that_keeps_writing(pair: Sta
     assert sorted(values(pair.target, pair.topic)) == sorted(acknowledged)
 
 
-def test_planned_switch_changes_nothing_while_a_group_has_members(pair: StandbyPair) -> None:
+@pytest.mark.parametrize("side", ["source", "target"])
+def test_planned_switch_changes_nothing_while_a_group_has_members(pair: StandbyPair, side: str) -> None:
     topic = group = pair.topic
     pair.old("produce", topic, stdin="a\nb\n")
+    pair.copy()
     commit(pair.source, group, topic, {0: 1})
-    member = Consumer({"bootstrap.servers": pair.source.address, "group.id": group, "enable.auto.commit": False})
+    member = Consumer({"bootstrap.servers": getattr(pair, side).address, "group.id": group, "enable.auto.commit": False,
+                       "auto.offset.reset": "earliest"})
     try:
         member.subscribe([topic])
         assert member.poll(SECONDS).error() is None
-        assert "still has members on the source" in pair.cut_over(code=1)
+        assert f"has members on the {side}" in pair.cut_over(code=1)
     finally:
         member.close()
     pair.old("produce", topic, "-v", "c")
@@ -136,13 +139,43 @@ def test_fail_back_saves_the_records_that_only_the_old_source_has(pair: StandbyP
     assert values(pair.source, topic) == [b"a", b"b", b"lost 1", b"lost 2"]
     back.old.run(*back.command, "--fail-back", tmp_path / "saved", code=1)
     assert list((tmp_path / "saved").iterdir()) == [Path(results[0]["file"])]
-    assert "may have records on the target that the source lacks" in back.failure(back.start())
+    mirror = back.start()
+    back.await_warning(mirror, "may have records on the target that the source lacks")
+    back.await_copy(mirror, intact)
+    mirror.kill()
     pair.new("produce", topic, "--json", stdin=Path(results[0]["file"]).read_bytes())
     pair.old("topic", "delete", topic, "--yes")
     assert "The source is now the standby" in back.cut_over()
     assert values(pair.source, topic) == [b"a", b"b", b"after", b"lost 1", b"lost 2"]
     assert values(pair.source, intact) == [b"a", b"b", b"after"]
     back.check_equal()
+
+
+@pytest.mark.parametrize(("age_ms", "expected"), [(0, ("diverged", 2)), (7_200_000, ("standby", 0))])
+def test_fail_back_saves_unexpired_records_before_the_new_start(
+    pair: StandbyPair, back: StandbyPair, tmp_path: Path, age_ms: int, expected: tuple[str, int],
+) -> None:
+    pair.create(1, {"retention.ms": "3600000"})
+    producer = Producer({"bootstrap.servers": pair.source.address})
+    for age in (age_ms, age_ms, 0):
+        producer.produce(pair.topic, b"v", timestamp=int(time.time() * 1000) - age)
+        assert producer.flush(SECONDS) == 0
+    pair.copy()
+    pair.promote()
+    pair.new("topic", "trim", pair.topic, "--before", 2, "--yes")
+    result = back.old.json(*back.command, "--fail-back", tmp_path / "saved", code=int(age_ms == 0))[0]
+    assert (result["status"], result["saved_records"]) == expected
+
+
+def test_mirror_with_swapped_clusters_creates_nothing(pair: StandbyPair, back: StandbyPair) -> None:
+    deleted = f"{pair.topic}-new"
+    for name in (pair.topic, deleted):
+        pair.old("produce", name, "-v", "a")
+    pair.copy()
+    pair.old("topic", "delete", deleted, "--yes")
+    assert "is writable on the target" in back.failure(back.start())
+    assert "is a standby of" in back.cut_over(code=1)
+    assert ends(pair.target, deleted) is not None and ends(pair.source, deleted) is None
 
 
 def test_fail_back_lists_a_topic_that_was_never_copied(pair: StandbyPair, back: StandbyPair, tmp_path: Path) -> None:
@@ -182,16 +215,17 @@ def test_planned_switch_changes_nothing_if_a_group_would_skip_records(pair: Stan
     commit(pair.source, group, topic, {0: 1})
     pair.copy()
     commit(pair.target, group, topic, {1: 0})
-    assert "have offsets on the target that the source lacks" in pair.cut_over(code=1)
+    for output in (pair.cut_over(code=1), pair.verify(code=1)):
+        assert "have offsets on the target that the source lacks" in output
     commit(pair.source, group, topic, {1: 0})
     assert "is a standby" in pair.new.error("topic", "trim", topic, "-p", 0, "--before", 2, "--yes", code=2)
     with pair.target.connect() as raw:
         raw.ask("DeleteRecords", 2, timeout_ms=30_000, topics=[{"name": topic, "partitions": [{"partition_index": 0, "offset": 2}]}])
     assert "would skip records" in pair.cut_over(code=1)
     commit(pair.source, group, topic, {0: 2})
-    pair.new("topic", "alter", topic, "-c", "cleanup.policy=compact", "--yes")
-    assert "has another cleanup.policy" in pair.cut_over(code=1)
-    pair.new("topic", "alter", topic, "-c", "cleanup.policy=delete", "--yes")
+    for output in (pair.cut_over(code=1), pair.verify(code=1)):
+        assert f"the target has deleted offsets 0 to 1 of {topic}-0, which the source keeps" in output
+    pair.old("topic", "trim", topic, "-p", 0, "--before", 2, "--yes")
     pair.old("produce", topic, "-v", "still writable")
     assert "Promoted 1 topic" in pair.cut_over()
 
