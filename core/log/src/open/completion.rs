@@ -308,8 +308,8 @@ impl Opening {
             _ => None,
         });
         self.log.adopt_erased(erased.collect());
-        if self.log.compaction.cleaned > self.log.written {
-            // The cleaner checkpoint predates a truncation.
+        if self.log.compaction.cleaned > self.log.written || self.may_predate_compaction() {
+            // The cleaner checkpoint predates a truncation, or describes other files.
             self.log.compaction.cleaned = Offset(0);
         }
         self.log.drop_markers_from(self.log.written);

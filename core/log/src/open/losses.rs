@@ -184,6 +184,15 @@ impl Opening {
         }
     }
 
+    /// Whether a compacted segment may have been replaced with an earlier copy. The cleaner would
+    /// then remove a tombstone, but not the records that it has deleted.
+    pub(super) fn may_predate_compaction(&self) -> bool {
+        let mut compacted = self.log.segments.range(..self.log.compaction.cleaned.0);
+        let has_changed =
+            |base: i64| !self.is_missing(base) && self.has_listed_size(base) == Some(false);
+        self.log.config.compact && compacted.any(|(base, _)| has_changed(*base))
+    }
+
     /// Makes the scan repeat the part of the log after a hole that an earlier recovery has skipped.
     pub(super) fn replay_from_marker(&mut self) {
         let Some(Offset(from)) = self.marked_hole else {

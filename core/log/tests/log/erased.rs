@@ -162,3 +162,29 @@ fn log_that_starts_after_remote_records_copies_like_an_empty_one() {
         world.run();
     }
 }
+
+#[test]
+fn copy_from_before_a_compaction_is_compacted_again() {
+    let mut world = World::over(empty(), config(), Start::Absent, 2);
+    append(&mut world, "a", Some(b"deleted"));
+    append(&mut world, "a", None);
+    for key in ["b", "c", "d"] {
+        append(&mut world, key, Some(&[0; 1_000]));
+    }
+    let backup = world.disk.clone();
+    clean(&mut world, 1 << 20);
+    let (cleaned, inventory) = (world.log.cleaned(), world.log.inventory());
+    for (disk, is_restored) in [(world.disk.clone(), false), (backup, true)] {
+        let mut world = opening(disk.killed(), cleaned);
+        world.log.check_against(inventory.clone());
+        let mut world = world.until_open();
+        let is_kept = world.log.cleaned() == cleaned;
+        for key in ["e", "f", "g"] {
+            world.now = now_at(world.now.wall.0 + HOUR);
+            append(&mut world, key, Some(&[0; 1_000]));
+            clean(&mut world, 1 << 20);
+        }
+        assert!(records(&mut world).iter().all(|it| 2 <= it.offset));
+        assert_eq!(is_kept, !is_restored);
+    }
+}
